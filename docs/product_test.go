@@ -7,9 +7,8 @@ import (
 	"testing"
 )
 
-// olderMode matches the entry points and switches that new programs do not need.
-var olderMode = regexp.MustCompile(`(?i:plain[_-]?commit|native-?mysql|strict-?pools)|` +
-	`gavel\.(jta|resources)\b|jta: true|gavel\.Client\(|new Gavel\(|Gavel\.builder\(`)
+// plainCommitSwitch matches a setting that most programs do not need.
+var plainCommitSwitch = regexp.MustCompile(`(?i)plain[_-]?commit`)
 
 // listUserPages returns all pages except the index and the internals.
 func listUserPages(t *testing.T) []string {
@@ -29,11 +28,8 @@ func TestUserPagesDoNotLinkToInternals(t *testing.T) {
 	}
 }
 
-func TestSwitchesAppearOnlyInSettingsAndOlderModes(t *testing.T) {
+func TestPlainCommitSwitchAppearsOnlyInSettings(t *testing.T) {
 	for _, page := range listUserPages(t) {
-		if page == "docs/reference/older-modes.md" {
-			continue
-		}
 		isInSettings := false
 		for line := range strings.Lines(readFile(t, page)) {
 			if strings.HasPrefix(line, "## ") {
@@ -43,7 +39,7 @@ func TestSwitchesAppearOnlyInSettingsAndOlderModes(t *testing.T) {
 				continue
 			}
 			text := rowAnchor.ReplaceAllString(link.ReplaceAllString(line, ""), "")
-			if name := olderMode.FindString(text); name != "" {
+			if name := plainCommitSwitch.FindString(text); name != "" {
 				t.Errorf("%s names %q outside a table of settings: %s", page, name, line)
 			}
 		}

@@ -15,7 +15,7 @@ lint() {
     -d "$out" -cp "$path" "@$out/sources"
 }
 
-lint boot3,jta,web,wrappers,mappers client/src jta/src starter/src driver jtachecks/{starter,boot3,mappers} frozen \
+lint boot3,jta,web,wrappers,mappers client/src jta/src starter/src driver jtachecks/{starter,boot3,mappers} \
   ../../examples/java
 lint boot4,jta,web,slices,narayana,atomikos {client,jta,starter}/src/main driver/checks jtachecks/{starter,boot4,peers} \
-  frozen ../../examples/java ../../benchmarks/overhead/spring
+  ../../examples/java ../../benchmarks/overhead/spring

@@ -89,7 +89,6 @@
                 <source>src/main/postgres</source>
                 <source>src/main/mysql</source>
                 <source>src/main/jpa</source>
-                <source>src/main/compat</source>
               </sources>
             </configuration>
           </execution>

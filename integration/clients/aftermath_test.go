@@ -76,10 +76,8 @@ func slowAftermath(c *trial) {
 // inEachSetting repeats a check with the settings that change how a client treats connections.
 func (c *trial) inEachSetting(check func()) {
 	check()
-	isAmbient := slices.Contains(c.library.has, ambient)
-	hasNativeMode := len(c.mysql) > 0 && !c.hasOneMySQLMode() && !c.library.copied
-	if c.failure() == nil && (isAmbient || hasNativeMode) {
-		c.settings.Registered, c.settings.NativeMySQL = isAmbient, hasNativeMode
+	if c.failure() == nil && slices.Contains(c.library.has, ambient) {
+		c.settings.Registered = true
 		check()
 	}
 }
@@ -134,8 +132,7 @@ func (c *trial) expectRecovery(lock sessionLock, m mishap) {
 		c.expectRollback(o)
 	}
 	if c.failure() != nil {
-		c.errorf("the failure was %s (registered: %v, native: %v)", m.name, c.settings.Registered,
-			c.settings.NativeMySQL)
+		c.errorf("the failure was %s (registered: %v)", m.name, c.settings.Registered)
 	}
 }
 
@@ -236,7 +233,7 @@ func (c *trial) awaitRelease(lock sessionLock, after string) {
 
 // mysqlKeepsSession: without a refused statement, the retry after a deadlock needs no reconnect.
 func mysqlKeepsSession(c *trial, bank string) {
-	c.settings.NativeMySQL = true
+	c.settings.PlainCommit = true
 	if !c.keepsSession(bank, func() {
 		c.withRival(bank, func(held string, closeCycle step) {
 			c.expectRollback(c.attemptOnly(c.transferThen(closeCycle, update(bank, held, 1))))

@@ -186,15 +186,16 @@ func barrierFails(c *trial) {
 	if slices.Contains(c.library.has, defersWrites) {
 		expectConflict(c.attempt(isolated(c.credit, debit, lag())))
 	}
-	for says, reply := range map[string]http.Handler{
-		"too old": http.NotFoundHandler(), "the test refuses": refusal(txn.ReasonOtherLog)} {
+	replies := map[string]http.Handler{"the test refuses": refusal(txn.ReasonOtherLog)}
+	if !slices.Contains(javaLanguage.libraries, c.library) {
+		replies["too old"] = http.NotFoundHandler()
+	}
+	for says, reply := range replies {
 		c.expectAdvice(c.attempt(isolated(debit, c.refuseBarrier(reply), unsent)), says)
 	}
-	if !c.library.copied {
-		tx := isolated(debit, lag(), credit)
-		tx.Retries = 1
-		c.expectCommit(c.attempt(tx))
-	}
+	tx := isolated(debit, lag(), credit)
+	tx.Retries = 1
+	c.expectCommit(c.attempt(tx))
 }
 
 // expectAdvice wants a rollback by a final error that says something.
@@ -269,7 +270,7 @@ func barrierBypassed(c *trial) {
 // up at a paused database, and then it fails over.
 func TestBarrierAtTheCoordinator(t *testing.T) {
 	t.Parallel()
-	w, chosen := newWorld(t), strings.Fields("asyncpg pg jdbc copied-jdbc")
+	w, chosen := newWorld(t), strings.Fields("asyncpg pg jdbc")
 	for _, language := range allLanguages {
 		d := &drivers{t: t, language: language}
 		for _, l := range language.libraries {
@@ -319,7 +320,7 @@ func barrierAtTheCoordinator(c *trial) {
 	c.openAccount()
 	failOver := c.call(func() { c.must(c.failOver()) })
 	lost := c.attempt(isolated(c.update(bankA, -30), failOver, c.update(bankB, 30)))
-	if c.expectRollback(lost, aborted); !lost.Retryable && !c.library.copied {
+	if c.expectRollback(lost, aborted); !lost.Retryable {
 		c.errorf("a transaction that a failover has ended is not retryable: %+v", lost)
 	}
 }

@@ -12,8 +12,6 @@ type behaviour struct {
 	needs trait
 	// unless is what keeps a library from the row.
 	unless trait
-	// feature marks what a client offers beyond the contract.
-	feature bool
 	// only names the row's libraries, if the others add nothing.
 	only string
 }
@@ -75,8 +73,8 @@ func basicBehaviours() []behaviour {
 		{name: "lost-answer", check: lostAnswer},
 		{name: "in-doubt", check: staysInDoubt},
 		{name: "failover", check: failover},
-		{name: "aftermath", check: aftermath, feature: true},
-		{name: "aftermath-slow", check: slowAftermath, feature: true},
+		{name: "aftermath", check: aftermath},
+		{name: "aftermath-slow", check: slowAftermath},
 
 		{name: "barrier-waits", check: barrierWaits, unless: hiddenCalls},
 		{name: "barrier-fails", check: barrierFails, unless: hiddenCalls},
@@ -85,30 +83,30 @@ func basicBehaviours() []behaviour {
 		{name: "barrier-refuses", check: barrierRefuses, unless: hiddenCalls},
 		{name: "barrier-bypassed", check: barrierBypassed, needs: hiddenCalls},
 
-		{name: "retries", check: retries, feature: true},
-		{name: "lock-token", check: lockToken, feature: true},
-		{name: "lock-lease", check: lockLease, feature: true},
-		{name: "publish", check: publish, feature: true},
+		{name: "retries", check: retries},
+		{name: "lock-token", check: lockToken},
+		{name: "lock-lease", check: lockLease},
+		{name: "publish", check: publish},
 	}
 }
 
 func plainBehaviours() []behaviour {
 	return []behaviour{
-		{name: "plain-commit", check: plainCommit, feature: true},
-		{name: "plain-errors", check: plainErrors, feature: true},
-		{name: "plain-timeout", check: plainTimeout, feature: true},
-		{name: "plain-in-doubt", check: plainInDoubt, feature: true},
-		{name: "plain-lock", check: plainLock, feature: true},
-		{name: "lock-after-notify", check: lockAfterNotify, feature: true,
+		{name: "plain-commit", check: plainCommit},
+		{name: "plain-errors", check: plainErrors},
+		{name: "plain-timeout", check: plainTimeout},
+		{name: "plain-in-doubt", check: plainInDoubt},
+		{name: "plain-lock", check: plainLock},
+		{name: "lock-after-notify", check: lockAfterNotify,
 			only: transports + " psycopg2 bare-jdbc"},
-		{name: "late-join", check: lateJoin, feature: true},
+		{name: "late-join", check: lateJoin},
 	}
 }
 
 func connectionBehaviours() []behaviour {
 	return []behaviour{
 		{name: "silent-owner", check: silentOwner, only: transports},
-		{name: "gateway-reply", check: gatewayReply, only: transports + " copied-jdbc"},
+		{name: "gateway-reply", check: gatewayReply, only: transports},
 		{name: "has-work", check: announcesWork, only: "jdbc"},
 		{name: "database-outage", check: databaseOutage, only: transports},
 		{name: "silent-database", check: silentDatabase, only: transports},
@@ -125,7 +123,7 @@ func connectionBehaviours() []behaviour {
 		{name: "round-trips", check: roundTrips, only: transports + " psycopg2"},
 		{name: "session-reset", check: sessionReset, only: oneOfEach},
 		{name: "changed-identity", check: changedIdentity, only: transports},
-		{name: "unknown-database", check: unknownDatabase, feature: true},
+		{name: "unknown-database", check: unknownDatabase},
 		{name: "moved-database", check: movedDatabase, only: transports},
 	}
 }

@@ -20,7 +20,7 @@ import (
 const delegateDrivers = "pgx jdbc psycopg pg"
 
 func delegateRow(name, only string, check func(c *trial, bank string)) behaviour {
-	return behaviour{name: "delegate-" + name, only: only, feature: true,
+	return behaviour{name: "delegate-" + name, only: only,
 		check: func(c *trial) { check(c, c.delegate) }}
 }
 

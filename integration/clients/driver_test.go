@@ -24,7 +24,7 @@ type language struct {
 	prepare func(t *testing.T, dir string) map[string][]string
 	// mutants has at least one for each behaviour, except those in withoutMutants.
 	mutants []mutant
-	// has lists the traits of all its libraries, except the copied ones.
+	// has lists the traits of all its libraries.
 	has []trait
 }
 
@@ -45,8 +45,6 @@ type library struct {
 	has    []trait
 	// refusals are variants of a transaction that the client must refuse, with words of the advice.
 	refusals map[string]string
-	// copied is for a file that users copy. It keeps the contract, and has no features.
-	copied bool
 }
 
 // trait is something that only some libraries have.
@@ -94,7 +92,7 @@ const (
 )
 
 func (l *library) can(b behaviour) bool {
-	return (b.needs == "" || slices.Contains(l.has, b.needs)) && (!b.feature || !l.copied) &&
+	return (b.needs == "" || slices.Contains(l.has, b.needs)) &&
 		!slices.Contains(l.has, b.unless) && (b.only == "" || l.isIn(b.only))
 }
 
@@ -107,9 +105,7 @@ var allLanguages []*language
 // register is for a declaration in the file of a language.
 func register(l *language) *language {
 	for _, library := range l.libraries {
-		if !library.copied {
-			library.has = slices.Concat(library.has, l.has)
-		}
+		library.has = slices.Concat(library.has, l.has)
 	}
 	allLanguages = append(allLanguages, l)
 	return l

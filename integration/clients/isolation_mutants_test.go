@@ -102,8 +102,6 @@ func javaIsolationMutants() []isolationMutant {
 			`if (marks.size() > 1) vote.put("mark",`, sole, passes},
 		{"no-plain-commit", transaction, " && snapshots.level == GlobalLevel.NONE", "", sole,
 			passes},
-		{"validates", client("Enlistment"), `answer.flag("validates")`, "true",
-			"SnapshotChecks#oldCoordinatorIsRefused", passes},
 		{"read-only-resource", snapshots, "needsMarks() && slot.readOnly()", "false",
 			"SnapshotChecks#readOnlyResourceIsRefused", passes},
 		{"import", snapshots, "level.usesSnapshots() && !gavel.testMode", "false", report,

@@ -78,11 +78,17 @@ func TestJavaWithTwoDelegates(t *testing.T) {
 
 func TestJavaDelegateBesideMariaDB(t *testing.T) {
 	t.Parallel()
-	w := newMixedWorld(t, "postgres-mariadb+markers")
-	testdb.ChooseDelegate(t, w.server, bankA)
-	rig.Must(t, w.failOver())
-	jvm := languages.JVM(newJTASuiteIn(t, w).shop(t, "boot3")...)
-	logJUnitCount(t, w.runProgram(t, append(jvm, junit("MixedDelegateChecks")...)...))
+	for layout, check := range map[string]string{"postgres-mariadb": "postgresDecidesBesideXa",
+		"postgres-mariadb+markers": "branchWithoutXaStaysTheDelegate"} {
+		t.Run(check, func(t *testing.T) {
+			w := newMixedWorld(t, layout)
+			testdb.ChooseDelegate(t, w.server, bankA)
+			rig.Must(t, w.failOver())
+			jvm := append(languages.JVM(newJTASuiteIn(t, w).shop(t, "boot3")...), junit()...)
+			logJUnitCount(t, w.runProgram(t,
+				append(jvm, "--select-method=checks.MixedDelegateChecks#"+check)...))
+		})
+	}
 }
 
 // TestJavaStandbyMutant ignores the warning that the wait for a standby was cancelled.

@@ -100,6 +100,8 @@ func javaGuardMutants() []mutant {
 		javaClient("deadlock", "Transaction",
 			"enlistment.awaitDeadlock(resource, isEnding, this::lockSessions, onOutage)",
 			"false", "deadline exceeded"),
+		javaClient("deadlock-of-tables", "Opening", "lead.locks && !lead.setsMode", "false",
+			"deadline exceeded"),
 		javaClient("pgbouncer", "Sql", "BranchSql.OPEN_JDBC.text()",
 			`BranchSql.OPEN_JDBC.text().replace("true) END", "false) END")`,
 			"the settings of the next session"),
@@ -136,14 +138,14 @@ func javaCoordinatorMutants() []mutant {
 func javaAdapterMutants() []mutant {
 	const starter = "starter/src/main/java/io/github/gaveltx/spring/"
 	const jta = "jta/src/main/java/io/github/gaveltx/jta/"
-	const copied, template = "driver/copied/Gavel.java", "template-boot3"
+	const template = "template-boot3"
 	return []mutant{
 		{behaviour: "join-refuses", library: template, file: jta + "OutsideConnection.java",
 			old: "      checkNoTransaction();", new: "", says: "the block ran"},
 		{behaviour: "nested-block", library: template, file: jta + "Connections.java",
 			old: "for (Mark mark : marks)", new: "for (Mark mark : List.<Mark>of())",
 			says: "current transaction is aborted"},
-		{behaviour: "lock-token", library: "jta-boot3", file: jta + "GavelJtaPlatform.java",
+		{behaviour: "lock-token", library: "jpa-boot3", file: jta + "GavelJtaPlatform.java",
 			old: "hasFailed ?", new: "false ?", says: "NoSuchElementException"},
 		{behaviour: "hook-before", library: template, file: starter + "Workflow.java",
 			old: "protected void doCommit(DefaultTransactionStatus status) {",
@@ -154,33 +156,6 @@ func javaAdapterMutants() []mutant {
 		{behaviour: "hook-after", library: template, file: starter + "GavelTransactionManager.java",
 			old: "scope != null && scope.isCommitted()", new: "false",
 			says: `want one of ["committed"]`},
-		{behaviour: "reader-ends-last", library: "copied-jdbc", file: copied,
-			old: `" THEN '' ELSE`, new: `" AND false THEN '' ELSE`,
-			says: "the reader's lock was free"},
-		{behaviour: "isolation-by-sql", library: "copied-spring", file: copied,
-			old: "(setsMode || ", new: "(", says: "25001"},
-		{behaviour: "opening-in-text", library: "copied-jdbc", file: copied,
-			old: "guard(first);", new: ";", says: "changed by -30 and +0"},
-		{behaviour: "lock-table", library: "copied-jdbc", file: copied,
-			old: "restoreGuard();", new: ";", says: "changed by -30 and +0"},
-		{behaviour: "deadlock-of-tables", library: "copied-jdbc", file: copied,
-			old: `query("SET LOCAL application_name = " + tag());`, new: "",
-			says: "deadline exceeded"},
-		{behaviour: "opening-in-text", library: "copied-jdbc", file: copied,
-			old: `query("SET LOCAL application_name = " + literal(application));`, new: "",
-			says: "the program read the tag"},
-		{behaviour: "opening-in-text", library: "copied-jdbc", file: copied,
-			old: "isNested || is(text, ONCE)", new: "is(text, ONCE)", says: "42P01"},
-		{behaviour: "open-before-join", library: "copied-jdbc", file: copied,
-			old: "application != null && !name.equals", new: "false && !name.equals",
-			says: "changed by -30 and +30"},
-		{behaviour: "open-before-join", library: "copied-jdbc", file: copied,
-			old: "&& first != null", new: "&& lead.statements.isEmpty()",
-			says: "changed by -30 and +0"},
-		{behaviour: "first-query", library: "copied-jdbc", file: copied,
-			old: "|| lead.hasQuery))", new: "))", says: "22012"},
-		{behaviour: "stray-rollback", library: "copied-jdbc", file: copied,
-			old: `if (open && isIn("IDLE")) {`, new: "if (false) {", says: "changed by -30 and +0"},
 	}
 }
 
@@ -200,8 +175,6 @@ func javaBarrierMutants() []mutant {
 			"changed by -30 and +30"),
 		javaClient("barrier-bypassed", "BranchFactory", "transaction.isIsolated &&", "false &&",
 			"changed by -30 and +30"),
-		{behaviour: "barrier-waits", library: "copied-jdbc", file: "driver/copied/Gavel.java",
-			old: "passBarrier();", new: ";", says: "SQLState:22012"},
 	}
 }
 
@@ -254,8 +227,6 @@ func javaConnectionMutants() []mutant {
 			"if (rpc != Rpc.BEGIN) "+javaAdvance, "after a silent coordinator"),
 		javaPooled("gateway-reply", "Coordinators", "!rpc.isValid(answer)",
 			"rpc != Rpc.COMMIT && !rpc.isValid(answer)", "behind the reply"),
-		{behaviour: "gateway-reply", library: "copied-jdbc", file: "driver/copied/Gavel.java",
-			old: "== 200 && isValid", new: "== 200", says: "a rollback behind the reply"},
 		javaPooled("database-outage", "Coordinators", "lines.contains(HAS_WORK)", "false",
 			"a late join in an outage"),
 		javaPooled("pool-in-outage", "PoolWait", "outage == null", "true", "stays locked"),

@@ -27,12 +27,11 @@ func TestJavaChecksOnBoot4(t *testing.T) {
 	runJavaChecks(t, "boot4", javaChecks)
 }
 
-// TestJavaWebChecks uses the two pairs of Boot and Hibernate mode that the service rows leave out.
 func TestJavaWebChecks(t *testing.T) {
 	t.Parallel()
-	for boot, jta := range map[string]string{"boot3": "false", "boot4": "true"} {
+	for _, boot := range []string{"boot3", "boot4"} {
 		t.Run(boot, func(t *testing.T) {
-			runJavaChecks(t, boot+",web", "-Dgavel.jta="+jta+" WebChecks DisconnectChecks")
+			runJavaChecks(t, boot+",web", "WebChecks DisconnectChecks")
 		})
 	}
 }
@@ -128,15 +127,4 @@ func expectInJar(t *testing.T, jar string, names ...string) {
 			t.Errorf("%s: %v", filepath.Base(jar), err)
 		}
 	}
-}
-
-// TestJavaCopiedFiles uses the files to copy with hooks, an interrupt and small pools.
-func TestJavaCopiedFiles(t *testing.T) {
-	t.Parallel()
-	w, home := newWorld(t), filepath.Join(root, "clients", "java")
-	b := buildJava(t, home)
-	checks := languages.Javac(t, root, append(languages.JavaLibraries(t, root, "boot3"), b.core),
-		home+"/driver/copiedchecks")
-	out := w.runProgram(t, append(b.on(t, "boot3", checks), junit(".CopiedChecks")...)...)
-	logJUnitCount(t, out)
 }

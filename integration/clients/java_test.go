@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	javaSDKAdvice = "MariaDB and MySQL cannot join from Java"
-	javaDrivers   = "use MySQL Connector/J or MariaDB Connector/J"
+	javaDrivers = "use MySQL Connector/J or MariaDB Connector/J"
 	// oneOfEachStarter has a library for each way to use the starter.
-	oneOfEachStarter = "template-boot4 jta-boot4 jpa-boot3"
+	oneOfEachStarter = "template-boot4 jpa-boot4"
 )
 
 var javaLanguage = register(&language{
-	name: "java", title: "Java", prepare: prepareJava, mutants: javaMutants(), has: []trait{cures},
+	name: "java", title: "Java", prepare: prepareJava, mutants: javaMutants(),
+	has: []trait{cures, takesJDBC},
 	libraries: []*library{
 		{name: "jdbc", title: "JDBC with HikariCP", driver: "boot4",
 			has: []trait{plainLeads, reportsFailures},
@@ -32,16 +32,7 @@ var javaLanguage = register(&language{
 			}},
 		{name: "bare-jdbc", driver: "boot3", has: []trait{texts, plainLeads, hiddenCalls},
 			refusals: map[string]string{"one-connection": "use one connection for each resource"}},
-		javaTemplate("boot3"), javaTemplate("boot4"), javaJPA("boot3"),
-		javaService(javaJPA("boot4")), javaService(javaJTA("boot3")), javaJTA("boot4"),
-		// The files to copy run with the newest pgjdbc, and with Debian's pgjdbc and Spring.
-		{name: "copied-jdbc", driver: "boot4", copied: true,
-			has: []trait{texts, seesAll, joinsLate},
-			refusals: map[string]string{"MySQL": javaSDKAdvice, "H2": "pgjdbc 42",
-				"one-connection": "use a separate connection"}},
-		{name: "copied-spring", driver: "debian", copied: true,
-			has:      []trait{texts, hooksBefore},
-			refusals: map[string]string{"MariaDB": javaSDKAdvice}},
+		javaTemplate("boot3"), javaTemplate("boot4"), javaJPA("boot3"), javaJPA("boot4"),
 	},
 })
 
@@ -51,23 +42,13 @@ func javaTemplate(boot string) *library {
 		refusals: map[string]string{"other-data-source": "name it in gavel.databases"}}
 }
 
+// javaJPA also has RestClient and Spring MVC.
 func javaJPA(boot string) *library {
 	return &library{name: "jpa-" + boot, title: "Spring Data JPA on Spring Boot", driver: boot,
-		has: []trait{hooksBefore, hooksAfter, plainLeads, defersWrites, failsAtErrors},
+		has: []trait{hooksBefore, hooksAfter, plainLeads, defersWrites, failsAtErrors,
+			callsServices, servesCalls},
 		refusals: map[string]string{"lock-inside": "take the lock first",
 			"inner-transaction": "in a transaction already"}}
-}
-
-func javaJTA(boot string) *library {
-	l := javaJPA(boot)
-	l.name, l.title = "jta-"+boot, "Spring Data JPA in JTA mode on Spring Boot"
-	return l
-}
-
-// javaService adds RestClient and Spring MVC to a library.
-func javaService(l *library) *library {
-	l.has = append(l.has, callsServices, servesCalls)
-	return l
 }
 
 // starterReports checks failure reports through Spring, at any database product.
@@ -93,7 +74,7 @@ func starterReports(c *trial) {
 }
 
 // javaBuild is the class path of the compiled client, starter and driver, without libraries.
-type javaBuild struct{ client, starter, core, driver, resources string }
+type javaBuild struct{ client, starter, driver, resources string }
 
 // buildJava compiles against the oldest libraries, as the packages are. Each part is compiled
 // against the repository's other parts, so a mutant costs one compilation.
@@ -102,10 +83,6 @@ func buildJava(t *testing.T, dir string) javaBuild {
 	home := filepath.Join(root, "clients", "java")
 	boot3 := languages.JavaLibraries(t, root, "boot3")
 	client := javaWebClient(t)
-	// The second folder has links to the files to copy.
-	core := func(dir string) string {
-		return languages.Javac(t, root, javaDebian(boot3), dir+"/driver/core", dir+"/driver/copied")
-	}
 	starter := func(dir string) string {
 		return languages.Javac(t, root, client, dir+"/jta/src/main", dir+"/starter/src/main")
 	}
@@ -113,9 +90,8 @@ func buildJava(t *testing.T, dir string) javaBuild {
 		client:    languages.Javac(t, root, boot3, dir+"/client/src/main"),
 		starter:   starter(dir),
 		resources: dir + "/starter/src/main/resources:" + dir + "/jta/src/main/resources",
-		core:      core(dir),
-		driver: languages.Javac(t, root, append([]string{core(home), starter(home)}, client...),
-			home+"/driver/client", home+"/driver/spring"),
+		driver: languages.Javac(t, root, append([]string{starter(home)}, client...),
+			home+"/driver/core", home+"/driver/client", home+"/driver/spring"),
 	}
 }
 
@@ -129,7 +105,7 @@ func javaWebClient(t *testing.T) []string {
 // on returns the start of a command that runs a class with the libraries of a profile.
 func (b javaBuild) on(t *testing.T, profile string, more ...string) []string {
 	t.Helper()
-	return languages.JVM(slices.Concat([]string{b.client, b.starter, b.resources, b.core, b.driver},
+	return languages.JVM(slices.Concat([]string{b.client, b.starter, b.resources, b.driver},
 		more, languages.JavaLibraries(t, root, profile))...)
 }
 
@@ -160,25 +136,13 @@ func junit(arguments ...string) []string {
 		"--include-classname=.*"}, classes) // The default filter hides nested classes.
 }
 
-// javaDebian adds a pool to Debian's libraries.
-func javaDebian(jars []string) []string {
-	pool := slices.DeleteFunc(slices.Clone(jars), func(jar string) bool {
-		name := filepath.Base(jar)
-		return !strings.HasPrefix(name, "HikariCP") && !strings.HasPrefix(name, "slf4j-api")
-	})
-	return append(languages.DebianJars(), pool...)
-}
-
 func prepareJava(t *testing.T, dir string) map[string][]string {
 	b := buildJava(t, dir)
-	debian := append(javaDebian(languages.JavaLibraries(t, root, "boot3")), b.core)
-	commands := map[string][]string{
-		"debian": append(languages.JVM(debian...), "driver.Main", "copied-spring=CopiedSpring")}
+	commands := map[string][]string{}
 	for _, boot := range []string{"boot3", "boot4"} {
 		commands[boot] = append(b.on(t, boot+",web"), "driver.Main", "jdbc=driver.JdbcLibrary",
-			"bare-jdbc=driver.BareLibrary", "copied-jdbc=CopiedJdbc",
-			"jta-"+boot+"=driver.jpa.JtaLibrary",
-			"template-"+boot+"=driver.jdbc.TemplateLibrary", "jpa-"+boot+"=driver.jpa.JpaLibrary")
+			"bare-jdbc=driver.BareLibrary", "template-"+boot+"=driver.jdbc.TemplateLibrary",
+			"jpa-"+boot+"=driver.jpa.JpaLibrary")
 	}
 	return commands
 }

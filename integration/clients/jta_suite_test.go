@@ -30,7 +30,7 @@ func TestJavaSeams(t *testing.T) {
 	s.mustRun(t, append(path, units), junit("-Dbasedir="+s.home+"/client", "DriverChecks",
 		"GuardChecks", "DeferredChecks", "BorrowChecks", pkg+"LayersTest", pkg+"SessionTest",
 		pkg+"PoolGateTest", pkg+"ScannerTest", pkg+"spring.HibernateEventsTest",
-		pkg+"spring.CompatTest", pkg+"LeadTest", "-Dtestdata="+s.home+"/../testdata")...)
+		pkg+"LeadTest", "-Dtestdata="+s.home+"/../testdata")...)
 }
 
 // jtaSuite runs clients/java/jtachecks.

@@ -30,12 +30,12 @@ func TestJTA(t *testing.T) {
 	})
 	for _, boot := range []string{"boot3", "boot4"} {
 		t.Run("spring-"+boot, func(t *testing.T) {
-			s.mustRun(t, s.spring(t, boot), junit("-Dgavel.jta=true", "SpringChecks")...)
+			s.mustRun(t, s.spring(t, boot), junit("SpringChecks")...)
 		})
 		t.Run("shop-"+boot, func(t *testing.T) {
 			s.mustRun(t, s.shop(t, boot),
-				junit("JtaModeChecks", "ResourceLocalChecks", "BootChecks", "FilterChecks",
-					"ManagerChecks", "RuntimeChecks", "SettingsChecks", "CostChecks")...)
+				junit("JtaModeChecks", "BootChecks", "FilterChecks", "ManagerChecks",
+					"RuntimeChecks", "SettingsChecks", "CostChecks")...)
 		})
 		t.Run("factories-"+boot, func(t *testing.T) {
 			path := append(s.shop(t, boot), languages.JavaLibraries(t, root, boot+",factories")...)
@@ -51,7 +51,7 @@ func TestJTA(t *testing.T) {
 func TestJavaCheckMutants(t *testing.T) {
 	t.Parallel()
 	const guard, runtime, borrow = "GuardChecks#", "RuntimeChecks#", "BorrowChecks#"
-	const managers, deferred = "ManagerChecks#managersWorkInJtaMode", "DeferredChecks#"
+	const managers, deferred = "ManagerChecks#managersWork", "DeferredChecks#"
 	s := newJTASuite(t)
 	path := s.shop(t, "boot3")
 	for _, m := range []struct{ class, old, new, check string }{
@@ -145,9 +145,7 @@ func starterTrips(c *trial) {
 	// The driver sets no timeout on a transaction with longTimeout.
 	c.expectCost(p, "a transfer with a timeout", transaction(debit, credit).within(longTimeout/2),
 		limits.transfer)
-	if !strings.HasPrefix(c.library.name, "jpa-") {
-		limits.transfer.trips++
-	}
+	limits.transfer.trips++
 	c.expectCost(p, "a transfer", transaction(debit, credit), limits.transfer)
 }
 
@@ -177,21 +175,22 @@ func (s jtaSuite) checkAOT(t *testing.T, boot string) {
 // checkMutants removes protections that do not depend on each other, so one JVM can test them all.
 func (s jtaSuite) checkMutants(t *testing.T) {
 	mutants := []struct{ class, old, new, check string }{
-		{"TrackedSessions", "closedWithChanges || ", "", "ownSessionsAreRefused"},
-		{"TrackedSessions", " || session.getActionQueue().hasBeforeTransactionActions()", "",
-			"unwrittenAuditIsRefused"},
-		{"RouteCheck", "!connected.equals(chosen)", "false",
-			"shardMustBeChosenBeforeTheTransaction"},
+		{"TrackedSessions", "closedWithChanges || ", "",
+			"independentFactoryNeedsItsOwnTransaction"},
 		{"Workflow", "scope(status).sessions.joinExisting();", "",
 			"sessionOfTheViewJoinsWithoutACall"},
 		{"Workflow", "(!status.isNewTransaction())", "(false)", "hooksWaitForTheUserTransaction"},
 		{"Scope", "(!committing)", "(false)", "jtaCannotCommitForSpring"},
-		{"UnmanagedBeans", `"jakarta.jms.ConnectionFactory", `, "", "jmsWarnsOrMustBeIndependent"},
+		{"UnmanagedBeans", `"jakarta.jms.ConnectionFactory", `, "", "jmsMustBeIndependent"},
 		{"UnmanagedBeans", "!usesGavel(name)", "false",
 			"secondManagerAndUnguardedPoolMustBeIndependent"},
 		{"UnmanagedBeans", "this::hasHiddenPool", "name -> false",
 			"templateWithHiddenPoolMustBeIndependent"},
-		{"JpaFactories", "mode == Mode.JTA", "false", "jtaFactoryWithHiddenPoolMustBeIndependent"},
+		{"JpaFactories", "DataSources.isHidden(source)", "false",
+			"factoryWithHiddenPoolMustBeIndependent"},
+		{"SessionTracker", "!services.requireService(TransactionCoordinatorBuilder.class).isJta()",
+			"false", "resourceLocalFactoryMustBeIndependent"},
+		{"Settings", "refuseRemoved(environment);", "", "removedSettingNamesItsSuccessor"},
 		{"SessionTracker", "loadedEntities().watch(session);", "",
 			"changeOfAnIndependentEntityMustBeSaved"},
 		{"Workflow", "outer.unwrap().hasFailed()", "false",
@@ -199,7 +198,7 @@ func (s jtaSuite) checkMutants(t *testing.T) {
 		{"Workflow", "scope(status).sessions.recordRoutes();", "",
 			"auditReachesItsShardOrIsRefused"},
 		{"BoundConnections", "bindings.watch(method, this::checkPool);", "",
-			"hiddenPoolWarnsOrIsRefusedBeforeItsWrite"},
+			"hiddenPoolIsRefusedBeforeItsWrite"},
 		{"BoundConnections", "!Objects.equals(first, chosen)", "false",
 			"templateCannotSwitchDatabases"},
 		{"SliceAutoConfiguration", `!settings.containsProperty("spring.datasource.url")`, "true",
@@ -223,8 +222,8 @@ func (s jtaSuite) checkMutants(t *testing.T) {
 	}
 	classes := languages.Javac(t, root, slices.Concat(path, javaWebClient(t)), dir)
 	out, err := s.run(t, append([]string{classes}, path...),
-		junit("JtaModeChecks", "ResourceLocalChecks", "BootChecks", "FilterChecks",
-			"RouterChecks")...)
+		junit("JtaModeChecks", "BootChecks", "FilterChecks", "RouterChecks", "OwnFactoryChecks",
+			"SettingsChecks")...)
 	for _, m := range mutants {
 		if !regexp.MustCompile(" " + m.check + junitFailed).MatchString(out) {
 			t.Fatalf("%s does not notice the loss of %q (%v)\n%s", m.check, m.old, err, out)

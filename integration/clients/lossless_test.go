@@ -20,7 +20,7 @@ func TestServerWithoutPositions(t *testing.T) {
 	server := testdb.StartPostgres(t, pghost.Config{}, "CREATE ROLE "+pgbranch.LosslessRole)
 	w := newWorldAt(t, server,
 		func(c *rig.Config) { c.Schema = append(c.Schema, testdb.HideWAL()) })
-	libraries := strings.Fields("psycopg pg-client jdbc copied-jdbc")
+	libraries := strings.Fields("psycopg pg-client jdbc")
 	names := strings.Fields("commits ended-by-hand evidence-of-rollback")
 	w.runRows(t, behaviours(), func(l *library, b behaviour) bool {
 		return slices.Contains(libraries, l.name) && slices.Contains(names, b.name)

@@ -299,7 +299,7 @@ func attachedPaused(c *trial, _ string) {
 		c.awaitFree(banks[:]...)
 		c.must(syscall.Kill(c.driver.PID(), syscall.SIGCONT))
 	}, nil)
-	for _, c.settings.NativeMySQL = range []bool{false, true} {
+	for _, c.settings.PlainCommit = range []bool{false, true} {
 		c.openAccount()
 		c.expectCommit(c.attemptOnly(c.joinLate().within(5 * time.Second)))
 	}

@@ -139,14 +139,11 @@ func (w *world) withMySQL(addresses map[string]string) map[string]string {
 	return addresses
 }
 
-// adaptToMySQLMode translates the settings of a program, which are written for Java.
-func (c *trial) adaptToMySQLMode(p *program) {
-	// Java uses markers only with this option.
-	p.NativeMySQL = p.NativeMySQL || c.hasMarkers && !c.hasOneMySQLMode()
-	if !c.hasOneMySQLMode() {
+// convertMySQLAddresses replaces the JDBC URLs of a program, unless its library takes them.
+func (c *trial) convertMySQLAddresses(p *program) {
+	if slices.Contains(c.library.has, takesJDBC) {
 		return
 	}
-	p.PlainCommit, p.NativeMySQL = p.PlainCommit || p.NativeMySQL, false
 	p.Databases = maps.Clone(p.Databases)
 	for bank, address := range p.Databases {
 		if rest, isJDBC := strings.CutPrefix(address, "jdbc:"); isJDBC {
@@ -167,11 +164,9 @@ func (c *trial) adaptToMySQLMode(p *program) {
 	}
 }
 
-func (c *trial) hasOneMySQLMode() bool { return slices.Contains(c.library.has, oneMySQLMode) }
-
 // failFatally is a statement whose error keeps the transaction from committing.
 func (c *trial) failFatally(bank string) step {
-	if c.mysql[bank] != nil && (c.hasOneMySQLMode() || c.hasMarkers) {
+	if c.mysql[bank] != nil {
 		return refuseWith(bank, "40001")
 	}
 	return sql(bank, "SELECT 1/0")

@@ -34,7 +34,6 @@ var needsXA = map[string]string{
 		native-no-coordinator native-import`,
 	"the row imitates a read-only resource, which cannot be a delegate": "mysql-reader",
 
-	"the row needs Java without nativeMysql":             "mysql-savepoints",
 	"one database has no name, and does not ask for one": `native-names native-draining`,
 }
 
@@ -54,7 +53,7 @@ func TestMarkersContract(t *testing.T) {
 	}{
 		{goLanguage, [3]string{"pgx", "pgx", "pgx"}, ""},
 		{javaLanguage,
-			[3]string{"jdbc jta-boot4", "bare-jdbc jdbc template-boot4", "jdbc jpa-boot3"}, ""},
+			[3]string{"jdbc jpa-boot4", "bare-jdbc jdbc template-boot4", "jdbc jpa-boot3"}, ""},
 		{typeScript,
 			[3]string{"pg knex sequelize", "pg drizzle typeorm", "pg typeorm"}, notForNode},
 		{pythonClient, [3]string{"pymysql sqlalchemy-session django",

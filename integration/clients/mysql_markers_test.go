@@ -33,10 +33,10 @@ const (
 	keyedDrivers = "pgx jdbc pymysql psycopg pg"
 )
 
-// markerRow runs a check at the delegate, with the option that each client needs for markers.
+// markerRow runs a check at the delegate, with plain commit.
 func markerRow(name, only string, check func(c *trial, bank string)) behaviour {
 	return behaviour{name: "markers-" + name, only: only, check: func(c *trial) {
-		c.settings.NativeMySQL = true
+		c.settings.PlainCommit = true
 		check(c, c.delegateBank())
 	}}
 }

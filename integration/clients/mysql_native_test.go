@@ -12,11 +12,11 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 )
 
-// nativeBehaviours returns the rows about the option nativeMysql.
+// nativeBehaviours returns the rows in which the server must behave as it does without gavel.
 func nativeBehaviours() []behaviour {
 	row := func(name, only string, check func(*trial, string)) behaviour {
 		return behaviour{name: name, only: only, check: func(c *trial) {
-			c.settings.NativeMySQL = true
+			c.settings.PlainCommit = true
 			atEachMySQL(check)(c)
 		}}
 	}
@@ -296,7 +296,7 @@ func nativeRetry(c *trial, bank string) {
 
 // reusedDeadlock: later rounds run on the sessions of earlier branches, and begin with one bank.
 func reusedDeadlock(c *trial) {
-	c.settings.NativeMySQL = true
+	c.settings.PlainCommit = true
 	for range 3 {
 		c.openAccount()
 		c.expectDeadlock(func(steps ...step) step {

@@ -17,7 +17,6 @@ func mysqlBehaviours() []behaviour {
 		{name: "mysql-timeout", check: atEachMySQL(mysqlTimeout)},
 		{name: "mysql-isolation", check: atEachMySQL(mysqlIsolation)},
 		{name: "mysql-refusals", check: atEachMySQL(mysqlRefusals)},
-		{name: "mysql-savepoints", check: atEachMySQL(mysqlSavepoints), only: "jdbc"},
 		{name: "mysql-deadlock", check: atEachMySQL(mysqlDeadlock), only: mysqlDrivers},
 		{name: "mysql-backup-lock", check: atEachMySQL(mysqlBackupLock), only: mysqlDrivers},
 		{name: "mysql-keeps-session", check: atEachMySQL(mysqlKeepsSession), only: mysqlSessions},
@@ -33,7 +32,8 @@ func mysqlBehaviours() []behaviour {
 		{name: "mysql-settings", check: atEachMySQL(mysqlSettings), only: mysqlDrivers},
 		{name: "mysql-barrier-waits", check: mysqlBarrierWaits, unless: hiddenCalls},
 		{name: "mysql-reader", check: mysqlReader},
-		{name: "mysql-alone", check: atEachMySQL(mysqlAlone), unless: oneMySQLMode},
+		{name: "mysql-alone", check: atEachMySQL(mysqlAlone),
+			only: mysqlDrivers + " template-boot4"},
 		{name: "mysql-services", check: mysqlServices, only: mysqlCallees},
 		{name: "starter-reports", check: starterReports, only: oneOfEachStarter},
 	})
@@ -105,14 +105,6 @@ func mysqlRefusals(c *trial, bank string) {
 	message := step{Do: "publish", At: bank, Topic: "topic"}
 	c.expectAdvice(c.attempt(c.transferThen(message)), "have no outbox")
 	c.expectAdvice(c.attempt(locked(newName(), hang, c.transferThen())), "cannot check the token")
-}
-
-// mysqlSavepoints: only a savepoint from before a failure can undo the failure.
-func mysqlSavepoints(c *trial, bank string) {
-	failure := ignore(sql(bank, "SELECT 1/0"))
-	mark, undo := ignore(sql(bank, "SAVEPOINT s")), ignore(sql(bank, "ROLLBACK WORK TO s"))
-	c.expectRollback(c.attempt(c.transferThen(failure, mark, undo)), aborted)
-	c.expectCommit(c.attempt(c.transferThen(mark, failure, undo)))
 }
 
 // mysqlDeadlock: the server rolls back the whole victim, which then returns to a lost savepoint.
@@ -192,14 +184,6 @@ func mysqlLostPrepare(c *trial, bank string) {
 	})
 }
 
-// sendBare runs a text without BEGIN and COMMIT. The local step of bare-jdbc sends neither.
-func (c *trial) sendBare(bank, text string) step {
-	if c.hasOneMySQLMode() {
-		return autocommit(bank, text)
-	}
-	return local(bank, sql(bank, text))
-}
-
 // mysqlSession: a connection that stays open has its earlier settings, and no lock of the branch.
 func mysqlSession(c *trial, bank string) {
 	isClean := local(bank, sql(bank, "SELECT 1 / CAST(@@autocommit AND RELEASE_ALL_LOCKS() = 0 "+
@@ -224,9 +208,9 @@ func mysqlSession(c *trial, bank string) {
 	if productOf(c.mysql[bank]) == "mariadb" {
 		attach = "CREATE TEMPORARY TABLE scratch SELECT 1"
 	}
-	c.expectCommit(c.attemptOnly(c.sendBare(bank, attach), c.transferThen()))
+	c.expectCommit(c.attemptOnly(autocommit(bank, attach), c.transferThen()))
 	isNew := local(bank, sql(bank, "SELECT 1 / CAST(@mark IS NULL AS int)"))
-	if c.hasOneMySQLMode() && productOf(c.mysql[bank]) == "mariadb" {
+	if productOf(c.mysql[bank]) == "mariadb" {
 		isNew = isClean // The temporary table may stay.
 	}
 	if isDelegate {
@@ -237,9 +221,9 @@ func mysqlSession(c *trial, bank string) {
 
 	c.openAccount()
 	o = c.attemptOnly(ignore(c.transferThen(fail)),
-		c.sendBare(bank, "BEGIN"), c.sendBare(bank, c.update(bank, 1).Text), c.transferThen())
+		autocommit(bank, "BEGIN"), autocommit(bank, c.update(bank, 1).Text), c.transferThen())
 	c.expectAdvice(o, "join before the first statement")
-	c.expect(c.attemptOnly(c.sendBare(bank, "ROLLBACK"), isClean), "the rollback", ok)
+	c.expect(c.attemptOnly(autocommit(bank, "ROLLBACK"), isClean), "the rollback", ok)
 }
 
 // mysqlSettings: an operator changes a setting while the branch is open.
@@ -284,9 +268,8 @@ func mysqlReader(c *trial) {
 	c.expectDebit(c.attempt(transaction(c.expectBalance(bankB, 0, "LOCK IN SHARE MODE"), c.debit)))
 }
 
-// mysqlAlone: with plain commit, the coordinator still decides.
+// mysqlAlone: without plain commit, the coordinator decides for one database too.
 func mysqlAlone(c *trial, bank string) {
-	c.usePlainCommit()
 	var isPrepared atomic.Bool
 	c.intercept("CommitTransaction", func(*exchange) { isPrepared.Store(c.prepared(bank) != "") })
 	c.expect(c.attempt(transaction(c.update(bank, 30)).over(bank)), "the transaction", ok)

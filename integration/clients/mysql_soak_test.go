@@ -32,7 +32,7 @@ type mysqlRun struct {
 func TestMySQLContract(t *testing.T) {
 	t.Parallel()
 	for _, r := range []mysqlRun{
-		{javaLanguage, "mariadb-mysql", "jdbc bare-jdbc jta-boot4", "", checkWithoutCoordinator},
+		{javaLanguage, "mariadb-mysql", "jdbc bare-jdbc jpa-boot4", "", checkWithoutCoordinator},
 		{javaLanguage, "postgres-mariadb", "jdbc template-boot4", "", checkWithoutCoordinator},
 		{javaLanguage, "mysql-postgres", "bare-jdbc jpa-boot3", "", checkWithoutCoordinator},
 		// Node rolls an attached branch back before its request, so the row cannot commit it.
@@ -122,7 +122,7 @@ func TestNativeMySQLMatchesPlainJDBC(t *testing.T) {
 }
 
 var mysqlTransfers = behaviour{name: "transfers", check: func(c *trial) {
-	for _, c.settings.NativeMySQL = range []bool{false, false, true, true} {
+	for _, c.settings.PlainCommit = range []bool{false, false, true, true} {
 		c.openAccount()
 		c.expectCommit(c.attemptOnly(c.joinLate()))
 	}

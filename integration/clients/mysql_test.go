@@ -10,8 +10,8 @@ import (
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
 )
 
-// oneMySQLMode is for a client that always behaves as Java does with nativeMysql.
-const oneMySQLMode trait = "one mode at MySQL"
+// takesJDBC is for a client whose databases have JDBC URLs.
+const takesJDBC trait = "JDBC URLs"
 
 // onlyMySQL is for a library that would repeat another library's rows at PostgreSQL.
 const onlyMySQL trait = "only at MySQL"
@@ -20,8 +20,8 @@ func (w *world) suits(l *library) bool {
 	return len(w.mysql) > 0 || !slices.Contains(l.has, onlyMySQL)
 }
 
-// A language joins the tests at MySQL with oneMySQLMode, these lists, and the tables of
-// TestMySQLContract and listMySQLMutants. At these servers, the library pg stands for mysql2.
+// A language joins the tests at MySQL with these lists, and the tables of TestMySQLContract and
+// listMySQLMutants. At these servers, the library pg stands for mysql2.
 const (
 	// mysqlDrivers has one bare driver of each language.
 	mysqlDrivers = "jdbc pg pymysql mysqlclient"
@@ -35,8 +35,8 @@ const (
 var postgresOnly = map[string]string{
 	"the feature is refused: see mysql-refusals": `isolation-by-sql lock-table serializable-lock
 		opening-in-text deadlock-of-tables lock-token plain-lock lock-after-notify publish`,
-	"the coordinator always decides: see mysql-alone": `plain-commit plain-errors plain-timeout
-		plain-in-doubt has-work database-outage join-after-rollback`,
+	"XA needs a name from the coordinator: see native-alone": `plain-commit plain-errors
+		plain-timeout plain-in-doubt has-work database-outage join-after-rollback`,
 	"a row of mysqlBehaviours replaces it": `timeout isolation reader-ends-last unknown-database
 		session-reset changed-identity failure-reports barrier-waits`,
 	"a prepared branch has no owner":                   "no-finisher",
@@ -96,8 +96,7 @@ func listMySQLMutants() map[*language][]mutant {
 func mysqlMutants() []mutant {
 	const branch, xa, moved = "MysqlBranch", "XaBranch", "changed by -30 and +30"
 	return slices.Concat(attachedMutants(), nativeMutants(), []mutant{
-		javaPooled("error-ignored", branch, "if (firstError != null) {", "if (false) {", moved),
-		javaPooled("mysql-savepoints", branch, "earlier != null && (", "false && (", moved),
+		javaPooled("error-ignored", branch, "throw firstError;", "", moved),
 		javaPooled("mysql-timeout", branch, "statement.cancel();", "", "stays locked"),
 		javaPooled("paused-process", branch, "MysqlSql.IDLE_MARGIN_SECONDS", "600",
 			"stays locked"),
@@ -105,15 +104,13 @@ func mysqlMutants() []mutant {
 			"false", "whose update remains"),
 		javaPooled("mysql-addresses", "MysqlSession", `registered.has("system")`, "false",
 			"is registered"),
-		javaPooled("mysql-alone", "BranchFactory", "isMysql ? gavel.nativeMysql", "isMysql ? true",
+		javaPooled("mysql-alone", "BranchFactory", " && gavel.plainCommit", "",
 			"prepared is false"),
 		javaPooled("retries", "MysqlSql", "1020, 1205", "1205", "led to 1 attempts"),
 		javaClient("mysql-session", branch, "releaseLock();", `session.query("DO 1");`,
 			"the session after a rollback"),
 		javaClient("mysql-reuse-in-doubt", xa, "session.server().detaches()", "false",
 			"the next work"),
-		javaClient("mysql-session", "MysqlSession", `.contains("0")`, ".add(null)",
-			"an attached branch"),
 		javaClient("mysql-session", xa, "MysqlSql.INSERT_ROW",
 			`MysqlSql.INSERT_ROW.replace("0, CONNECTION_ID()", "0, 0")`, "session 0"),
 		javaPooled("mysql-settings", branch, "session.server().checkCanPrepare();\n      try",
@@ -150,7 +147,8 @@ func attachedMutants() []mutant {
 			"interrupted its waiting XA COMMIT"),
 		retry,
 		javaClient("attached-rollback", attached, "failure.isRollback()", "false", "not rolled"),
-		javaClient("attached-late", xa, "isLate || ", "", "reused after a late commit"),
+		javaClient("attached-late", xa, "mayBeKilled(preparedAt, limit)", "false",
+			"reused after a late commit"),
 		javaPooled("attached-paused", "MysqlBranch", "MysqlSql.IDLE_MARGIN_SECONDS", "600",
 			"stays locked"),
 		service("branch.endAttached(Branch.End.DETACH);", "", "more calls than connections"),
@@ -161,7 +159,7 @@ func attachedMutants() []mutant {
 func nativeMutants() []mutant {
 	const branch, ordinary, conflict = "MysqlBranch", "OrdinaryBranch", "want SQLSTATE 40001"
 	return []mutant{
-		javaPooled("native-caught-error", branch, "!isNative ||", "true ||", "a caught error"),
+		javaPooled("native-caught-error", branch, "!hasSurvived(error)", "true", "a caught error"),
 		javaPooled("native-deadlock", branch, "!hasSurvived(error)", "false", conflict),
 		javaPooled("native-lock-timeout", "MysqlSession", "CHECK_IDLE);\n      return false;",
 			"CHECK_IDLE); return true;", conflict),

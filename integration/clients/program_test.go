@@ -22,7 +22,6 @@ type program struct {
 	// GlobalIsolation is the default of the client.
 	GlobalIsolation string `json:"global_isolation,omitempty"`
 	PlainCommit     bool   `json:"plain_commit,omitempty"`
-	NativeMySQL     bool   `json:"native_mysql,omitempty"`
 	Pooler          bool   `json:"pooler,omitempty"`
 	TLS             string `json:"tls,omitempty"`
 	Token           string `json:"token,omitempty"`

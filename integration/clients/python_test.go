@@ -14,7 +14,7 @@ import (
 
 var pythonClient = register(&language{name: "python", title: "Python", libraries: pythonLibraries(),
 	prepare: preparePython, mutants: slices.Concat(pythonMutants, djangoMutants),
-	has: []trait{cures, reportsFailures, oneMySQLMode}})
+	has: []trait{cures, reportsFailures}})
 
 // plainPsycopg2 is a connection without gavel's connection_factory. TestPlainPsycopg2 has its rows.
 var plainPsycopg2 = &library{name: "psycopg2-plain", has: []trait{texts, statementLists},

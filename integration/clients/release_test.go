@@ -19,7 +19,7 @@ import (
 // against the coordinator of this tree.
 func TestReleasedClients(t *testing.T) {
 	t.Parallel()
-	libraries := strings.Fields(oneOfEach + " copied-jdbc")
+	libraries := strings.Fields(oneOfEach)
 	output := runReleasedTests(t, "^TestContract$/././^("+strings.Join(libraries, "|")+")$")
 	if n := strings.Count(output, "--- PASS: TestContract/commits/"); n != len(libraries) {
 		t.Errorf("%d libraries have run, want %d:\n%s", n, len(libraries), output)
@@ -50,10 +50,19 @@ func TestReleasedClientsAsDelegates(t *testing.T) {
 func runReleasedTests(t *testing.T, pattern string) string {
 	tree := releases.Previous().Extract(t)
 	shareLibraries(t, tree)
+	useMavenLibraries(t, tree)
 	cmd := exec.Command("go", "test", "-C", tree, "-count=1", "-v", "-vet=off", "-timeout=1h",
 		"-tags=soak", "./integration/clients", "-run", pattern)
 	cmd.Env = append(cmd.Environ(), testdb.GavelVariable+"="+testdb.Gavel(t))
 	return testproc.MustRun(t, cmd)
+}
+
+// useMavenLibraries lets the release compile its driver for Java without Debian's Spring.
+func useMavenLibraries(t *testing.T, tree string) {
+	edit := mutant{file: "integration/clients/java_test.go", old: "javaDebian(boot3)", new: "boot3"}
+	file, text, err := edit.apply(tree)
+	rig.Must(t, err)
+	rig.Must(t, os.WriteFile(file, text, 0o600))
 }
 
 // shareLibraries lets another tree use what is installed in build/_tools and build/_clients. Each

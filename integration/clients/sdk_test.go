@@ -38,7 +38,7 @@ const goDriverVariable = "GAVEL_TEST_GO_DRIVER"
 // goLibrary is the other side in the rows about services.
 // At MySQL and MariaDB it uses sqltx.NewMySQL.
 var goLibrary = &library{name: "pgx",
-	has: []trait{ambient, callsServices, servesCalls, oneMySQLMode, callsOverGRPC}}
+	has: []trait{ambient, callsServices, servesCalls, callsOverGRPC}}
 
 // goLanguage is not registered, so it runs only the rows that ask for it.
 var goLanguage = &language{name: "go", libraries: []*library{goLibrary}}

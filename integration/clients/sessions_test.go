@@ -29,8 +29,7 @@ var maxCosts = map[string]struct{ transfer, plain cost }{
 	"pg-client":      {cost{6, 20, 44, 250}, cost{3, 7, 9, 150}},
 	"jdbc":           {cost{6, 22, 80, 900}, cost{3, 7, 18, 100}},
 	"template-boot4": {cost{4, 23, 78, 900}, cost{2, 7, 15, 100}},
-	"jta-boot4":      {cost{6, 25, 84, 900}, cost{3, 8, 18, 100}},
-	"jpa-boot3":      {cost{6, 25, 84, 900}, cost{3, 8, 18, 100}},
+	"jpa-boot4":      {cost{6, 25, 84, 900}, cost{3, 8, 18, 100}},
 }
 
 // After warmRuns, a client has prepared all its statements.

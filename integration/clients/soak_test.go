@@ -18,7 +18,7 @@ func TestPlainContract(t *testing.T) {
 	t.Parallel()
 	runBehaviours(t, func(l *library, b behaviour) bool {
 		isSame := func(basic behaviour) bool { return basic.name == b.name }
-		return l.can(b) && !l.copied && slices.ContainsFunc(basicBehaviours(), isSame)
+		return l.can(b) && slices.ContainsFunc(basicBehaviours(), isSame)
 	}, func(c *trial) { c.settings.PlainCommit = true })
 }
 

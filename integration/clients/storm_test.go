@@ -38,7 +38,7 @@ func (w *world) runStorm(
 		if !w.suits(l) {
 			continue
 		}
-		for _, isPlain := range []bool{false, !l.copied} {
+		for _, isPlain := range []bool{false, true} {
 			c := w.newTrial(l, d.get(t, l), nil, hang)
 			c.settings.PlainCommit = isPlain
 			c.front.allowsPrefetch.Store(true)

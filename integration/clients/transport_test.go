@@ -105,9 +105,7 @@ func gatewayReply(c *trial) {
 		o := c.attemptOnly(transaction(c.debit, c.credit))
 		c.expect(o, "a rollback behind the reply "+reply.body, aborted)
 
-		if !c.library.copied { // The frozen file checks only the reply to a commit.
-			c.interceptOnce("BeginTransaction", func(x *exchange) { x.reply = reply })
-		}
+		c.interceptOnce("BeginTransaction", func(x *exchange) { x.reply = reply })
 		c.interceptOnce("CommitTransaction", func(x *exchange) {
 			x.forward()
 			x.reply = reply

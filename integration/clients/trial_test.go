@@ -123,7 +123,7 @@ func (c *trial) send(steps ...step) (outcomes map[string]outcome, err error) {
 	defer cancel()
 	p := c.settings
 	p.Steps = c.translateSteps(steps)
-	c.adaptToMySQLMode(&p)
+	c.convertMySQLAddresses(&p)
 	return outcomes, c.post(ctx, c.driver.URL()+"/run", p, &outcomes)
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 var typeScript = register(&language{name: "typescript", title: "TypeScript",
-	has:       []trait{cures, reportsFailures, oneMySQLMode},
+	has:       []trait{cures, reportsFailures},
 	libraries: typeScriptLibraries(), prepare: prepareTypeScript, mutants: typeScriptMutants()})
 
 // clientFolder returns the folder of a client. The tests of TypeScript need its compiled files.

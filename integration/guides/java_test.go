@@ -10,7 +10,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/gavel-tx/gavel/internal/testutil/languages"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/participant/mysql/mariahost"
 )
@@ -30,9 +29,6 @@ func TestJava(t *testing.T) {
 	r.expect("$JAVA plain.Steps publishUnderLock", "alice -30, message reports nightly ok; bob +30")
 	r.expect("$JAVA plain.Steps useRouter", transferred)
 	r.expect("$JAVA plain.Steps useHibernate", "order invoice; bob +30")
-	r.expectExcerpts("clients/java/frozen/TransferJdbc.java", "{{older-modes.md: gavel.begin}}")
-	r.expect("$JAVA -cp '"+languages.Java(t, root)+"' TransferJdbc alice bob 30", transferred,
-		"{{older-modes.md span: moved 30}}")
 
 	const post = "curl -fsS -m 60 -X POST 127.0.0.1:$SERVICE_PORT"
 	// Spring starts slowly on a loaded machine, so each stage has a separate timeout.

@@ -126,7 +126,7 @@ class Main {
   }
   public static void main(String[] ports) throws Exception {
     javax.sql.DataSource poolA = open(ports[0]), poolB = open(ports[1]);
-    Gavel.builder().build().transaction(Options.over("bank_a", "bank_b"),
+    Gavel.connect().transaction(Options.over("bank_a", "bank_b"),
         tx -> work(tx.join("bank_a", poolA), tx.join("bank_b", poolB)));
   }
 }`) + fmt.Sprintf("java %s -cp %q Main.java %d %d\n", languages.QuickJVM,

@@ -32,7 +32,7 @@ func readFile(t *testing.T, files fs.FS, name string) string {
 }
 
 // referencePages are the pages of docs/reference whose code is tested like the code of a guide.
-var referencePages = []string{"clients.md", "java-client.md", "older-modes.md",
+var referencePages = []string{"clients.md", "java-client.md",
 	"python-client.md", "typescript-client.md"}
 
 func readPage(t *testing.T, page string) string {

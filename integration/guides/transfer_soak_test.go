@@ -6,13 +6,11 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"testing"
 
 	"github.com/gavel-tx/gavel/internal/testutil/languages"
-	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testproc"
 )
 
@@ -20,20 +18,15 @@ import (
 func TestOtherTransfers(t *testing.T) {
 	t.Parallel()
 	r, python, node := startWithSidecars(t), languages.Python(t), languages.Node(t, root)
-	env := listExampleEnv(t, r, "CLASSPATH="+languages.Java(t, root))
+	env := listExampleEnv(t, r)
 	sql := listExampleEnv(t, r, "PYTHONPATH="+makeStubs(t),
 		"BANK_A="+r.Databases[0].Sidecar.GRPC, "BANK_B="+r.Databases[1].Sidecar.GRPC)
 	commit := losingHTTP("CommitTransaction")
-	t.Run("nested in Spring", func(t *testing.T) { expectPropagation(t, r) })
 	checkExamples(t, r, []example{
 		{name: "sqlc", move: program(env, buildExample(t, "sqlc"))},
 		{name: "services", move: startServices(t, env)},
 		{name: "pg", move: program(env, "node", node+"/transfer-pg.mjs"), losing: commit},
 		{name: "JDBC", move: program(env, buildJDBCExample(t)...), losing: commit},
-		{name: "frozen JDBC", move: program(env, "java", languages.QuickJVM, "TransferJdbc"),
-			losing: commit},
-		{name: "frozen Spring", move: program(env, "java", languages.QuickJVM, "TransferSpring"),
-			losing: commit},
 		{name: "python over gRPC", move: program(sql, python, examples+"python/transfer_grpc.py"),
 			losing: losingGRPC, sessions: true},
 		{name: "node over gRPC", move: program(sql, "node", node+"/transfer-grpc.mjs"),
@@ -62,19 +55,6 @@ func buildJDBCExample(t *testing.T) []string {
 	path := languages.JavaClient(t, root)
 	path = append(path, languages.Javac(t, root, path, examples+"java/jdbc/src"))
 	return append(languages.JVM(path...), "example.TransferJdbc")
-}
-
-// expectPropagation wants Spring's transactions to nest as with one database.
-func expectPropagation(t *testing.T, r *rig.Rig) {
-	resetAccounts(t, r)
-	path, dir := languages.Java(t, root), t.TempDir()
-	env := listExampleEnv(t, r, "CLASSPATH="+path)
-	must(t, env, "javac", "-J"+languages.QuickJVM, "-d", dir, "testdata/examples/Propagation.java")
-	s := run(t, env, "java", languages.QuickJVM, "-cp", dir+string(os.PathListSeparator)+path,
-		"Propagation")
-	if s.code != 0 || s.text != "" {
-		t.Errorf("exit %d\n%s", s.code, s.text)
-	}
 }
 
 // startServices starts the three services, and is what their customers do.

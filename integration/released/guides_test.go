@@ -33,8 +33,7 @@ func matchExactly(names []string) string { return "^(" + strings.Join(names, "|"
 // comes from the previous release.
 func assembleUserTree(t *testing.T) string {
 	t.Helper()
-	userFiles := []string{"README.md", "docs", "examples", "clients/java/frozen",
-		"integration/guides"}
+	userFiles := []string{"README.md", "docs", "examples", "integration/guides"}
 	top, err := filepath.Abs(root)
 	must(t, err)
 	tree := releases.Previous().Extract(t, userFiles...)

@@ -33,15 +33,6 @@ func JavaLibraries(t testing.TB, root, profile string) []string {
 	return filepath.SplitList(string(out))
 }
 
-// DebianJars returns the libraries of the frozen Java client.
-func DebianJars() []string {
-	paths := make([]string, len(jars))
-	for i, jar := range jars {
-		paths[i] = filepath.Join(Jars, jar+".jar")
-	}
-	return paths
-}
-
 // JavaClient returns the class path of the client for Java, with its libraries.
 func JavaClient(t testing.TB, root string) []string {
 	t.Helper()

@@ -91,20 +91,6 @@ func Node(t testing.TB, root string) string {
 	return dir
 }
 
-// Jars is where Debian keeps libraries of Java.
-const Jars = "/usr/share/java"
-
-// jars are the libraries of the frozen Java client.
-var jars = []string{"postgresql", "jackson-core", "jackson-databind", "jackson-annotations",
-	"spring3-core", "spring3-beans", "spring3-transaction", "spring3-jdbc", "commons-logging"}
-
-// Java compiles the frozen Java client and its examples, and returns their class path.
-func Java(t testing.TB, root string) string {
-	t.Helper()
-	classes := Javac(t, root, DebianJars(), filepath.Join(root, "clients", "java", "frozen"))
-	return strings.Join(append([]string{classes}, DebianJars()...), string(os.PathListSeparator))
-}
-
 // QuickJVM is an option of java for programs that end at once: it compiles them only lightly.
 const QuickJVM = "-XX:TieredStopAtLevel=1"
 

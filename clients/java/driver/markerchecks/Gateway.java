@@ -38,7 +38,7 @@ final class Gateway implements AutoCloseable {
       server.start();
       servers.add(server);
     }
-    gavel = Gavel.builder().nativeMysql(true).address(servers.stream()
+    gavel = Gavel.configure().address(servers.stream()
         .map(s -> "http://127.0.0.1:" + s.getAddress().getPort()).toArray(String[]::new)).build();
   }
 

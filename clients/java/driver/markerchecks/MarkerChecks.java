@@ -31,7 +31,7 @@ final class MarkerChecks {
   private static final String POSTGRES = Transfer.POSTGRES;
   private static final String DELEGATE = Transfer.DELEGATE;
   private static final Banks BANK = Transfer.BANK;
-  private static final Gavel GAVEL = Banks.NATIVE;
+  private static final Gavel GAVEL = Banks.GAVEL;
 
   private final HikariDataSource pool = Banks.newPool(BANK.url);
   private final GavelJta jta = new GavelJta(GAVEL);

@@ -63,7 +63,7 @@ final class MarkerReconnectChecks {
       for (int step = 0; step < STEPS.size(); step++) {
         for (boolean isSent : List.of(false, true)) {
           String context = STEPS.get(step) + (isSent ? " sent" : " lost") + " with " + settings;
-          new Transfer().run(Banks.NATIVE, pool); // The next transfer sends no IDENTIFY.
+          new Transfer().run(Banks.GAVEL, pool); // The next transfer sends no IDENTIFY.
           if (isSent) {
             relay.cutAfter(STEPS.get(step));
           } else {
@@ -86,7 +86,7 @@ final class MarkerReconnectChecks {
   /** Returns 1 after a commit, and 0 after a rollback. */
   private static int attempt(Transfer transfer, HikariDataSource pool) throws SQLException {
     try {
-      transfer.run(Banks.NATIVE, pool);
+      transfer.run(Banks.GAVEL, pool);
       return 1;
     } catch (AbortedException e) {
       return 0;
@@ -103,11 +103,11 @@ final class MarkerReconnectChecks {
     try (ReplyCutter relay = new ReplyCutter(BANK.host);
         HikariDataSource pool = newPool(relay, OWN_DRIVER, "")) {
       String[] sessions = new String[2];
-      transfer.run(Banks.NATIVE, pool, connection -> {
+      transfer.run(Banks.GAVEL, pool, connection -> {
         sessions[0] = Banks.readSession(connection);
         relay.delay(COMMIT, Duration.ofMillis(1100));
       });
-      transfer.run(Banks.NATIVE, pool, connection -> sessions[1] = Banks.readSession(connection));
+      transfer.run(Banks.GAVEL, pool, connection -> sessions[1] = Banks.readSession(connection));
       assertNotEquals(sessions[0], sessions[1]);
     }
     transfer.expect(2, 2, "a late commit");
@@ -116,7 +116,7 @@ final class MarkerReconnectChecks {
   @Test
   void replayCommitsALoneFrameworkOnlyOnce() throws Exception {
     Transfer transfer = new Transfer();
-    GavelJta jta = new GavelJta(Banks.NATIVE);
+    GavelJta jta = new GavelJta(Banks.GAVEL);
     try (ReplyCutter relay = new ReplyCutter(BANK.host);
         HikariDataSource pool = newPool(relay, SEQUENTIAL, REPLAY)) {
       jta.begin();
@@ -132,7 +132,7 @@ final class MarkerReconnectChecks {
   @Test
   void silentReconnectCommitsNoPartOfALoneFramework() throws Exception {
     Transfer transfer = new Transfer();
-    GavelJta jta = new GavelJta(Banks.NATIVE);
+    GavelJta jta = new GavelJta(Banks.GAVEL);
     try (Connection switching = newProxy(Connection.class, new SessionSwitcher("DO 1"))) {
       jta.begin();
       Connection connection = jta
@@ -150,7 +150,7 @@ final class MarkerReconnectChecks {
   void commitInANewSessionProvesNothing() throws Exception {
     Transfer transfer = new Transfer();
     try (Connection connection = newProxy(Connection.class, new SessionSwitcher(MARKER))) {
-      assertThrows(AbortedException.class, () -> Banks.NATIVE.transaction(Options.over(), tx -> {
+      assertThrows(AbortedException.class, () -> Banks.GAVEL.transaction(Options.over(), tx -> {
         transfer.credit(tx.join(Transfer.DELEGATE, connection));
         return transfer.credit(tx, Transfer.POSTGRES, Transfer.POSTGRES_POOL);
       }));

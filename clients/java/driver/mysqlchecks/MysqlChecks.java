@@ -28,7 +28,7 @@ final class MysqlChecks {
   private static final String READ = " FROM ledger WHERE transfer LIKE 'check%' ORDER BY transfer";
   private static final Options BANK = Options.over("bank");
 
-  private final Gavel inTest = Gavel.builder().testMode(true).build();
+  private final Gavel inTest = Gavel.configure().testMode(true).build();
   private final HikariDataSource pool = new HikariDataSource();
 
   @BeforeAll
@@ -39,8 +39,8 @@ final class MysqlChecks {
   }
 
   @Test
-  void streamErrorPreventsCommit() {
-    String query = "SELECT IF(transfer = 'check 2', refuse('22012'), 0)" + READ;
+  void fatalStreamErrorPreventsCommit() {
+    String query = "SELECT IF(transfer = 'check 2', refuse('40001'), 0)" + READ;
     assertThrows(AbortedException.class, () -> inTest.transaction(BANK, tx -> {
       Connection bank = tx.join("bank", pool);
       int fetchSize = pool.getJdbcUrl().startsWith("jdbc:mysql") ? Integer.MIN_VALUE : 1;
@@ -138,7 +138,7 @@ final class MysqlChecks {
 
   @Test
   void rollbackAfterAFailedWriteEndsOnlyTheHelper() throws SQLException {
-    boolean hasFailed = Gavel.configure().testMode(true).build().transaction(BANK, tx -> {
+    boolean hasFailed = inTest.transaction(BANK, tx -> {
       Connection bank = tx.join("bank", pool);
       Loan loan = new Loan();
       loan.setAutoCommit(false);
@@ -152,7 +152,7 @@ final class MysqlChecks {
 
   @Test
   void readOnlyRejectsWrites() throws SQLException {
-    Gavel gavel = Gavel.builder().build();
+    Gavel gavel = Gavel.connect();
     Options reading = BANK.withReadOnly(true).withIsolation(Options.Isolation.SERIALIZABLE);
     int rows = gavel.transaction(reading, tx -> run(tx.join("bank", pool), "SELECT 1" + READ, 0));
     assertEquals(2, rows);

@@ -34,7 +34,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestInstance;
 import org.springframework.jdbc.core.JdbcTemplate;
 
-/** Compares the option nativeMysql with plain JDBC, at the databases JDBC_A and JDBC_B. */
+/** Compares the client with plain JDBC, at the databases JDBC_A and JDBC_B. */
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
 final class NativeChecks {
   private static final int PROGRAMS = 300;
@@ -136,7 +136,7 @@ final class NativeChecks {
   @Test
   void serviceKeepsItsOwnConnectionAfterASlowCaller() throws Exception {
     try (Connection own = DriverManager.getConnection(System.getenv("JDBC_A"))) {
-      callService(newClient(), tx -> tx.join("bank_a", own), "slow", () -> Thread.sleep(1100));
+      callService(Gavel.connect(), tx -> tx.join("bank_a", own), "slow", () -> Thread.sleep(1100));
       assertEquals("[slow]", run(own, "SELECT * FROM ledger WHERE transfer = 'slow'"));
     }
   }
@@ -144,7 +144,7 @@ final class NativeChecks {
   @Test
   void serviceMayCloseItsConnectionAfterTheResponse() throws Exception {
     Connection own = DriverManager.getConnection(System.getenv("JDBC_A"));
-    callService(newClient(), tx -> tx.join("bank_a", own), "closed", own);
+    callService(Gavel.connect(), tx -> tx.join("bank_a", own), "closed", own);
     assertEquals("[closed]", runAtEach("SELECT * FROM ledger WHERE transfer = 'closed'").get(0));
   }
 
@@ -152,7 +152,7 @@ final class NativeChecks {
   @Test
   void poolOfUnknownSizeDetachesOnlyIfNoBranchWorks() throws Exception {
     for (int size : List.of(1, 2)) {
-      Gavel gavel = newClient();
+      Gavel gavel = Gavel.connect();
       try (HikariDataSource hikari = newPool("JDBC_A");
           Transaction working = gavel.begin(Options.over())) {
         hikari.setMaximumPoolSize(size);
@@ -184,11 +184,7 @@ final class NativeChecks {
     Connection join(Transaction service) throws SQLException;
   }
 
-  private static Gavel newClient() {
-    return Gavel.builder().address(System.getenv("GAVEL_URL").split(",")).build();
-  }
-
-  /** Commits an entry of the ledger in a called service, without the option. */
+  /** Commits an entry of the ledger in a called service. */
   private static void callService(
       Gavel gavel, Joiner joiner, String entry, AutoCloseable afterResponse) throws Exception {
     try (Transaction caller = gavel.begin(Options.over())) {

@@ -12,10 +12,11 @@ enum Banks {
   MARIADB("bank_a", "JDBC_A"),
   MYSQL("bank_b", "JDBC_B");
 
-  static final Gavel CLASSIC = newClient("GAVEL_URL", false);
-  static final Gavel NATIVE = newClient("GAVEL_URL", true);
+  static final Gavel GAVEL = Gavel.connect();
+  /** Its transactions take two phases even at one database. */
+  static final Gavel COORDINATED = Gavel.configure().plainCommit(false).build();
   /** Its transactions are ordinary ones, because it has no coordinator. */
-  static final Gavel OFFLINE = newClient("DEAD_URL", true);
+  static final Gavel OFFLINE = Gavel.configure().address(System.getenv("DEAD_URL")).build();
 
   final String resource;
   final String url;
@@ -26,11 +27,6 @@ enum Banks {
     this.resource = resource;
     this.url = System.getenv(variable);
     this.host = url.split("/")[2];
-  }
-
-  private static Gavel newClient(String variable, boolean isNative) {
-    return Gavel.builder().address(System.getenv(variable).split(",")).nativeMysql(isNative)
-        .build();
   }
 
   static HikariDataSource newPool(String url) {

@@ -24,7 +24,7 @@ final class ImportChecks {
         BANK.formatUrl("mysql://HOST", "&rewriteBatchedStatements=true"),
         BANK.formatUrl("mariadb://HOST", ""),
         BANK.formatUrl("mariadb://HOST", "&useBulkStmtsForInserts=false"))) {
-      for (Gavel gavel : List.of(Banks.NATIVE, Banks.OFFLINE)) {
+      for (Gavel gavel : List.of(Banks.GAVEL, Banks.OFFLINE)) {
         for (boolean isFilled : List.of(false, true)) {
           checkImport(url, gavel, isFilled);
         }
@@ -40,7 +40,7 @@ final class ImportChecks {
         BANK.observe("CREATE OR REPLACE TABLE imported (id INT PRIMARY KEY)");
         String account = BANK.openAccount();
         try (Connection connection = DriverManager.getConnection(url);
-            Transaction tx = Banks.NATIVE.begin(Options.over(BANK.resource))) {
+            Transaction tx = Banks.GAVEL.begin(Options.over(BANK.resource))) {
           Connection joined = tx.join(BANK.resource, connection);
           Banks.run(joined, Banks.add(account, 1));
           try (Statement batch = isPrepared ? prepareBatch(joined) : createBatch(joined)) {

@@ -76,11 +76,11 @@ final class ReconnectChecks {
   private static void checkEachMode(Banks bank, HikariDataSource pool) throws SQLException {
     Banks other = Banks.values()[1 - bank.ordinal()];
     try (pool; HikariDataSource otherPool = Banks.newPool(other.url)) {
-      for (Gavel gavel : List.of(Banks.CLASSIC, Banks.NATIVE, Banks.OFFLINE)) {
+      for (Gavel gavel : List.of(Banks.COORDINATED, Banks.GAVEL, Banks.OFFLINE)) {
         checkLostSession(bank, pool, work -> transact(gavel, bank, pool, work));
       }
       String account = other.openAccount();
-      checkLostSession(bank, pool, work -> Banks.NATIVE.transaction(Options.over(), tx -> {
+      checkLostSession(bank, pool, work -> Banks.GAVEL.transaction(Options.over(), tx -> {
         Banks.run(tx.join(other.resource, otherPool), Banks.add(account, 1));
         work.run(tx.join(bank.resource, pool));
         return null;
@@ -145,7 +145,7 @@ final class ReconnectChecks {
   void replayRepeatsOnlyTheTransaction() throws SQLException {
     Banks bank = Banks.MYSQL;
     try (HikariDataSource pool = Banks.newPool(bank.formatUrl(SEQUENTIAL, REPLAY))) {
-      for (Gavel gavel : List.of(Banks.NATIVE, Banks.OFFLINE)) {
+      for (Gavel gavel : List.of(Banks.GAVEL, Banks.OFFLINE)) {
         String account = bank.openAccount();
         transact(gavel, bank, pool, connection -> Banks.run(connection, "DO 1"));
         try (Connection earlier = pool.getConnection()) {
@@ -167,7 +167,7 @@ final class ReconnectChecks {
     try (HikariDataSource pool = Banks.newPool(bank.formatUrl(SEQUENTIAL, REPLAY))) {
       String account = bank.openAccount();
       String insert = "INSERT INTO ledger VALUES ('" + account + "')";
-      assertThrows(AbortedException.class, () -> transact(Banks.NATIVE, bank, pool, connection -> {
+      assertThrows(AbortedException.class, () -> transact(Banks.GAVEL, bank, pool, connection -> {
         Banks.run(connection, Banks.add(account, 1));
         Banks.run(connection, insert);
         Banks.run(connection, Banks.add(account, 10));
@@ -181,9 +181,9 @@ final class ReconnectChecks {
 
   @Test
   void replayCommitsOnlyOnce() throws Exception {
-    checkLostCommit(Banks.NATIVE, Banks.MYSQL, "ONE PHASE");
+    checkLostCommit(Banks.GAVEL, Banks.MYSQL, "ONE PHASE");
     checkLostCommit(Banks.OFFLINE, Banks.MARIADB, "COMMIT");
-    checkLostCommit(Banks.CLASSIC, Banks.MARIADB, "XA COMMIT");
+    checkLostCommit(Banks.COORDINATED, Banks.MARIADB, "XA COMMIT");
   }
 
   private static void checkLostCommit(Gavel gavel, Banks bank, String commit) throws Exception {
@@ -197,7 +197,7 @@ final class ReconnectChecks {
           relay.cutAfter(commit);
         });
       } catch (InDoubtException e) {
-        assertTrue(gavel != Banks.CLASSIC, "the coordinator knows the outcome");
+        assertTrue(gavel != Banks.COORDINATED, "the coordinator knows the outcome");
       }
       assertTrue(relay.hasCut(), commit);
     }

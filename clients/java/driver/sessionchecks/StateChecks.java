@@ -36,7 +36,7 @@ final class StateChecks {
         connection.setAutoCommit(false);
         List<String> want = runProgram(connection);
         connection.commit();
-        for (Gavel gavel : List.of(Banks.CLASSIC, Banks.NATIVE)) {
+        for (Gavel gavel : List.of(Banks.COORDINATED, Banks.GAVEL)) {
           assertEquals(want, gavel.transaction(Options.over(bank.resource),
               tx -> runProgram(tx.join(bank.resource, connection))), bank.url);
           assertEquals("7", Banks.run(connection, "SELECT LAST_INSERT_ID()"));
@@ -55,7 +55,7 @@ final class StateChecks {
 
   private static String findSession(Banks bank, DataSource pool, boolean isReadOnly)
       throws SQLException {
-    return Banks.NATIVE.transaction(Options.over(bank.resource).withReadOnly(isReadOnly),
+    return Banks.GAVEL.transaction(Options.over(bank.resource).withReadOnly(isReadOnly),
         tx -> Banks.readSession(tx.join(bank.resource, pool)));
   }
 
@@ -86,7 +86,7 @@ final class StateChecks {
             DriverManager.getConnection(bank.formatUrl("mariadb://" + relay.host(), ""))) {
       DataSource single = new SingleConnectionDataSource(connection, true);
       relay.delay("XA COMMIT", Duration.ofSeconds(25));
-      Banks.CLASSIC.transaction(Options.over(bank.resource).withTimeout(Duration.ofMinutes(1)),
+      Banks.COORDINATED.transaction(Options.over(bank.resource).withTimeout(Duration.ofMinutes(1)),
           tx -> Banks.run(tx.join(bank.resource, single), Banks.add(account, 1)));
       assertTrue(relay.hasDelayed(), "the call has returned before its XA COMMIT");
     }

@@ -18,7 +18,7 @@ import org.springframework.jdbc.datasource.DriverManagerDataSource;
 final class VariableChecks {
   /** Runs texts on two helpers in turn, and returns the last value. */
   private static String alternate(Banks bank, String... texts) throws SQLException {
-    return Banks.NATIVE.transaction(Options.over(bank.resource), tx -> {
+    return Banks.GAVEL.transaction(Options.over(bank.resource), tx -> {
       Connection joined = tx.join(bank.resource, new DriverManagerDataSource(bank.url));
       List<Loan> loans = List.of(new Loan(), new Loan());
       String value = null;
@@ -73,7 +73,7 @@ final class VariableChecks {
         return connection;
       }
     };
-    Banks.NATIVE.transaction(Options.over(bank.resource), tx -> {
+    Banks.GAVEL.transaction(Options.over(bank.resource), tx -> {
       Loan.copySettings(tx.join(bank.resource, pool));
       return null;
     });

@@ -4,6 +4,6 @@ import io.github.gaveltx.Options;
 /** Makes an empty transaction, with the settings of the environment. */
 public final class Secured {
   public static void main(String[] args) throws Exception {
-    Gavel.builder().build().transaction(Options.over("store"), tx -> null);
+    Gavel.configure().plainCommit(false).build().transaction(Options.over("store"), tx -> null);
   }
 }

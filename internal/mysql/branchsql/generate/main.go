@@ -57,7 +57,8 @@ var syntaxes = []syntax{{
 	rules:   "  static final List<Map.Entry<Integer, String>> %s = List.of(\n%s);",
 	rule:    "      Map.entry(%s, %s)",
 	plus:    "\n      + ",
-	unused:  []string{"KILL_SESSION", "DUPLICATE_XID", "UNKNOWN_SESSION", "BAD_SETTINGS"},
+	unused: []string{"KILL_SESSION", "DUPLICATE_XID", "UNKNOWN_SESSION", "BAD_SETTINGS",
+		"ROLLBACK_TO"},
 }, {
 	path:    "clients/typescript/src/mysql/branch-sql.ts",
 	start:   "// " + header + "\n// " + summary + "\n",

@@ -27,7 +27,7 @@ final class BorrowChecks extends Checks {
   private static final Options BANK = Options.over("bank_a");
   private static final String SESSION = "SELECT pg_backend_pid()";
 
-  private final Gavel gavel = Gavel.builder().build();
+  private final Gavel gavel = Gavel.connect();
 
   private static HikariDataSource openPool(String name) {
     HikariDataSource pool = new HikariDataSource();

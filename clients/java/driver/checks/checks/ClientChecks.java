@@ -46,7 +46,7 @@ final class ClientChecks extends Checks {
   private static final Options REPEATABLE = BOTH.withIsolation(Options.Isolation.REPEATABLE_READ);
   private static final String LOCK = "LOCK TABLE ledger IN SHARE MODE";
 
-  private final Gavel gavel = Gavel.builder().build();
+  private final Gavel gavel = Gavel.connect();
   private final HikariDataSource poolA = pool(A);
   private final HikariDataSource poolB = pool(B);
 
@@ -240,9 +240,8 @@ final class ClientChecks extends Checks {
   void lateTagTravelsWithTheNextStatement() throws SQLException {
     String text = "SELECT ? || count(*) FROM pg_locks "
         + "WHERE locktype = 'advisory' AND objsubid = 2 AND pid = pg_backend_pid()";
-    Gavel plain = Gavel.builder().plainCommit(true).build();
     for (String way : List.of("recorded", "unset", "stream")) {
-      try (HikariDataSource fresh = pool(A); Transaction tx = plain.begin(Options.over());
+      try (HikariDataSource fresh = pool(A); Transaction tx = gavel.begin(Options.over());
           PreparedStatement query = tx.join("bank_a", fresh).prepareStatement(text)) {
         write(query.getConnection(), entry);
         write(tx.join("bank_b", poolB), entry);
@@ -291,7 +290,7 @@ final class ClientChecks extends Checks {
     List<String> refusals = new ArrayList<>();
     for (String url : System.getenv("GAVEL_URL").split(",")) {
       try {
-        Gavel.builder().address(url).build().ping();
+        Gavel.configure().address(url).build().ping();
       } catch (RefusedException e) {
         refusals.add(e.reason());
       }
@@ -301,7 +300,7 @@ final class ClientChecks extends Checks {
 
   @Test
   void testModeNeedsNoCoordinator() throws SQLException {
-    assertEquals("", Gavel.builder().testMode(true).build().transaction(BOTH, tx -> {
+    assertEquals("", Gavel.configure().testMode(true).build().transaction(BOTH, tx -> {
       write(tx.join("bank_a", poolA), entry);
       write(tx.join("bank_b", poolB), entry);
       return tx.id();

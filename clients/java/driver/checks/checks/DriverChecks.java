@@ -28,7 +28,7 @@ final class DriverChecks extends Checks {
   private static final Options BOTH = Options.over("bank_a", "bank_b");
   private static final String INSERT = "INSERT INTO public.ledger VALUES (?)";
 
-  private final Gavel gavel = Gavel.builder().build();
+  private final Gavel gavel = Gavel.connect();
 
   /** Records each text, as a tracer or a firewall does. */
   private static <T> T recordTexts(Class<T> type, Object target, List<String> texts) {
@@ -103,18 +103,17 @@ final class DriverChecks extends Checks {
   @ValueSource(strings = {"prepareThreshold=-1", "prepareThreshold=1", "preferQueryMode=simple",
       "preferQueryMode=extendedCacheEverything", "autosave=always"})
   void commitsWithOption(String option) throws SQLException {
-    Gavel plain = Gavel.builder().plainCommit(true).build();
     try (HikariDataSource a = newPool(A + "&" + option);
         HikariDataSource b = newPool(B + "&" + option)) {
-      Gavel.Work<Integer, SQLException> transfer = () -> plain.transaction(Options.over(),
+      Gavel.Work<Integer, SQLException> transfer = () -> gavel.transaction(Options.over(),
           tx -> write(tx.join("bank_a", a), entry) + write(tx.join("bank_b", b), entry));
       for (int i = 0; i < 4; i++) { // Later rounds use cached plans.
         transfer.run();
         assertEquals("ab", where(entry));
-        plain.transaction(Options.over(), tx -> write(tx.join("bank_a", a), entry));
+        gavel.transaction(Options.over(), tx -> write(tx.join("bank_a", a), entry));
         assertEquals("a", where(entry));
       }
-      plain.locked(entry, Duration.ofMinutes(1), Duration.ZERO, lock -> transfer.run());
+      gavel.locked(entry, Duration.ofMinutes(1), Duration.ZERO, lock -> transfer.run());
       assertEquals("ab", where(entry));
     }
   }

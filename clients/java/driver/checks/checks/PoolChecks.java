@@ -42,7 +42,7 @@ final class PoolChecks extends Checks {
     void run(int number, Runnable meet) throws Exception;
   }
 
-  private final Gavel gavel = Gavel.builder().build();
+  private final Gavel gavel = Gavel.connect();
   private final DataSource[] pools = {openPool(A, 2), openPool(B, 2)};
   private final DataSource[] singles = {openPool(A, 1), openPool(B, 1)};
 
@@ -140,8 +140,8 @@ final class PoolChecks extends Checks {
   @Test
   void springHasOneVictim() throws Exception {
     try (var context = SpringApplication.run(GavelAutoConfiguration.class,
-        "--gavel.resources.bank_a.url=" + A, "--gavel.resources.bank_a.hikari.maximum-pool-size=2",
-        "--gavel.resources.bank_b.url=" + B, "--gavel.resources.bank_b.hikari.maximum-pool-size=2",
+        "--gavel.databases.bank_a.url=" + A, "--gavel.databases.bank_a.hikari.maximum-pool-size=2",
+        "--gavel.databases.bank_b.url=" + B, "--gavel.databases.bank_b.hikari.maximum-pool-size=2",
         "--spring.main.web-application-type=none")) {
       var template = new TransactionTemplate(context.getBean(PlatformTransactionManager.class));
       IntFunction<JdbcTemplate> bank =
@@ -168,7 +168,7 @@ final class PoolChecks extends Checks {
   @Test
   void unusedNamesCauseNoTimeout() throws Exception {
     // The shared client has used both orders, so it would keep the last connection back.
-    Gavel fresh = Gavel.builder().build();
+    Gavel fresh = Gavel.connect();
     try (Transaction holder = fresh.begin(NAMED)) {
       holder.join("bank_a", singles[0]);
       // Half of this timeout would outlast the holder.

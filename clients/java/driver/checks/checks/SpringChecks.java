@@ -61,8 +61,6 @@ import org.springframework.web.context.request.WebRequest;
 
 /** What Spring's users expect of a transaction manager. Flyway has made the table of items. */
 final class SpringChecks extends Checks {
-  private static final boolean JTA_MODE = Boolean.getBoolean("gavel.jta");
-
   private static final class Failure extends RuntimeException {
     private static final long serialVersionUID = 1;
   }
@@ -296,11 +294,7 @@ final class SpringChecks extends Checks {
           () -> write(jdbc("archive"), entry + 1));
       EntityManager archived = SharedEntityManagerCreator
           .createSharedEntityManager(context.getBean("archived", EntityManagerFactory.class));
-      if (JTA_MODE) {
-        expectAdvice("name it in gavel.resources", () -> archived.find(Item.class, entry));
-      } else {
-        expectAdvice("name its DataSource in gavel.resources", () -> archived.persist(new Item()));
-      }
+      expectAdvice("name it in gavel.databases", () -> archived.find(Item.class, entry));
     });
     assertEquals("/b/", where(entry) + "/" + where(entry + "audit") + "/" + where(entry + 1));
     write(jdbc("archive"), entry);
@@ -322,15 +316,11 @@ final class SpringChecks extends Checks {
     failIn(REQUIRED, () -> jdbc.executeWithoutResult(status -> write(b, entry)));
     expectAdvice("would commit alone",
         () -> jdbc.executeWithoutResult(status -> in(REQUIRED, () -> writeBoth(entry))));
-    if (JTA_MODE) { // A JpaTransactionManager then begins its transactions through JTA.
-      jpa.executeWithoutResult(status -> {
-        in(REQUIRED, () -> writeBoth(entry));
-        status.setRollbackOnly();
-      });
-    } else {
-      expectAdvice("another manager",
-          () -> jpa.executeWithoutResult(s -> in(REQUIRED, this::newItem)));
-    }
+    // A JpaTransactionManager begins its transactions through JTA.
+    jpa.executeWithoutResult(status -> {
+      in(REQUIRED, () -> writeBoth(entry));
+      status.setRollbackOnly();
+    });
     failIn(REQUIRED, () -> jpa.executeWithoutResult(status -> writeBoth(entry)));
     assertEquals("", where(entry));
   }
@@ -410,14 +400,14 @@ final class SpringChecks extends Checks {
     Path dump = Files.write(Files.createTempFile("dump", ".sql"), new byte[(16 << 20) + 1]);
     dump.toFile().deleteOnExit();
     Map<String, Map<String, Object>> all = Map.of(
-        "at least one database", Map.of("gavel.jta", "false"),
-        "either url or data-source", Map.of("gavel.resources.a.username", "app"),
-        "No bean named", Map.of("gavel.resources.a.data-source", "missing"),
-        "only with spring-test", Map.of("gavel.resources.a.url", A, "gavel.test-mode", "true"),
-        "no-such-file", Map.of("gavel.resources.a.url", A, "gavel.token-file", "no-such-file"),
-        "must be at most", Map.of("gavel.resources.a.url", A, "gavel.token-file", dump.toString()),
-        "left unbound", Map.of("gavel.resources.a.url", A, "gavel.adress", "x"),
-        "set only one", Map.of("gavel.resources.a.url", A, "gavel.resources.a.primary", "true",
+        "at least one database", Map.of(),
+        "either url or data-source", Map.of("gavel.databases.a.username", "app"),
+        "No bean named", Map.of("gavel.databases.a.data-source", "missing"),
+        "only with spring-test", Map.of("gavel.databases.a.url", A, "gavel.test-mode", "true"),
+        "no-such-file", Map.of("gavel.databases.a.url", A, "gavel.token-file", "no-such-file"),
+        "must be at most", Map.of("gavel.databases.a.url", A, "gavel.token-file", dump.toString()),
+        "left unbound", Map.of("gavel.databases.a.url", A, "gavel.adress", "x"),
+        "set only one", Map.of("gavel.databases.a.url", A, "gavel.databases.a.primary", "true",
             "spring.datasource.url", B));
     all.forEach((advice, settings) -> {
       try (AnnotationConfigApplicationContext wrong = new AnnotationConfigApplicationContext()) {

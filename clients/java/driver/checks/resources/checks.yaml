@@ -12,7 +12,7 @@ logging.level.root: "off"
 gavel:
   address: ${GAVEL_URL}
   independent: [audit]
-  resources:
+  databases:
     bank_a:
       data-source: dataSource
     bank_b:

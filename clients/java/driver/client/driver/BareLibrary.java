@@ -62,6 +62,11 @@ public final class BareLibrary extends JdbcLibrary {
     return tx.join(bank, current.get().get(bank));
   }
 
+  @Override
+  public void autocommit(String at, String text) throws Exception {
+    local(at, work -> work.sql(at, text));
+  }
+
   /** It relies on autocommit, which the client must have switched on again. */
   @Override
   public void local(String at, Body body) throws Exception {

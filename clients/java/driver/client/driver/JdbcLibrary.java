@@ -37,9 +37,6 @@ public class JdbcLibrary implements Library {
     if (!settings.plainCommit()) {
       builder.plainCommit(false);
     }
-    if (!settings.nativeMysql()) {
-      builder.nativeMysql(false);
-    }
     if (!settings.tls().isEmpty()) {
       builder.tls(Path.of(settings.tls()));
     }
@@ -138,7 +135,7 @@ public class JdbcLibrary implements Library {
   }
 
   @Override
-  public void autocommit(String at, String text) throws SQLException {
+  public void autocommit(String at, String text) throws Exception {
     try (Connection connection = pools.get(at).getConnection()) {
       new JdbcWork(Map.of(at, connection)).sql(at, text);
     }

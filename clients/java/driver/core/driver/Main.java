@@ -78,7 +78,7 @@ public final class Main {
         program.path("global_isolation").asText("none"), program.path("plain_commit").asBoolean(),
         program.path("pooler").asBoolean(), program.path("tls").asText(),
         program.path("token").asText(), program.path("token_file").asText(),
-        program.path("registered").asBoolean(), program.path("native_mysql").asBoolean());
+        program.path("registered").asBoolean());
     try {
       Run run = new Run(library(settings));
       return workers.computeIfAbsent(settings, unused -> new Workers())

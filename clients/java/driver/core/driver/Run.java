@@ -12,7 +12,7 @@ import java.util.concurrent.FutureTask;
 
 /** One program while it runs. */
 final class Run {
-  /** By simple names, because the client and the files to copy each have their classes. */
+  /** The kind of each exception, by its simple name. */
   private static final Map<String, String> KINDS = Map.of("ApplicationError", "application",
       "RefusedException", "refused", "AbortedException", "aborted", "InDoubtException", "in_doubt",
       "HeuristicException", "heuristic", "CommittedException", "committed",

@@ -11,7 +11,7 @@ import java.util.TreeMap;
 public record Settings(
     String library, List<String> coordinators, Duration patience, Duration connectTimeout,
     Map<String, String> databases, String globalIsolation, boolean plainCommit, boolean pooler,
-    String tls, String token, String tokenFile, boolean isService, boolean nativeMysql) {
+    String tls, String token, String tokenFile, boolean isService) {
   public static final List<String> BANKS = List.of("bank_a", "bank_b");
 
   public String[] urls() {

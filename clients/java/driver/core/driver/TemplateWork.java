@@ -9,7 +9,7 @@ import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** JdbcTemplate at each bank. It also runs on Spring 4. */
+/** JdbcTemplate at each bank. */
 public class TemplateWork implements Work {
   private final Map<String, ? extends DataSource> banks;
 
@@ -73,7 +73,6 @@ public class TemplateWork implements Work {
     TransactionSynchronizationManager.registerSynchronization(new Hook(beforeCommit, body, this));
   }
 
-  /** The interface of Spring 4 has no default methods. */
   private record Hook(boolean before, Library.Body body, Work work)
       implements TransactionSynchronization {
     @Override
@@ -89,20 +88,5 @@ public class TemplateWork implements Work {
         run(body, work);
       }
     }
-
-    @Override
-    public void suspend() {}
-
-    @Override
-    public void resume() {}
-
-    @Override
-    public void flush() {}
-
-    @Override
-    public void beforeCompletion() {}
-
-    @Override
-    public void afterCompletion(int status) {}
   }
 }

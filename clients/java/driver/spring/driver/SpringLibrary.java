@@ -15,6 +15,7 @@ import javax.sql.DataSource;
 import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.boot.SpringApplication;
 import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.annotation.Isolation;
@@ -65,19 +66,13 @@ public abstract class SpringLibrary implements Library {
     properties.put("gavel.patience", settings.patience().toMillis() + "ms");
     properties.put("gavel.connect-timeout", settings.connectTimeout().toMillis() + "ms");
     properties.put("gavel.global-isolation", settings.globalIsolation().replace(' ', '-'));
-    // Resource-local JPA is an older mode, so its library has the older prefix.
-    boolean isCurrent = !settings.library().startsWith("jpa-");
-    String prefix = isCurrent ? "gavel.databases." : "gavel.resources.";
-    if (settings.plainCommit() != isCurrent) {
-      properties.put("gavel.plain-commit", settings.plainCommit());
+    if (!settings.plainCommit()) {
+      properties.put("gavel.plain-commit", "false");
     }
-    if (settings.nativeMysql() != isCurrent) {
-      properties.put("gavel.native-mysql", settings.nativeMysql());
-    }
-    properties.put(prefix + "bank_a.primary", "true");
+    properties.put("gavel.databases.bank_a.primary", "true");
     for (String bank : Settings.BANKS) {
-      properties.put(prefix + bank + ".url", settings.jdbcUrl(bank));
-      properties.put(prefix + bank + ".hikari.minimum-idle", "0");
+      properties.put("gavel.databases." + bank + ".url", settings.jdbcUrl(bank));
+      properties.put("gavel.databases." + bank + ".hikari.minimum-idle", "0");
     }
     properties.put("spring.transaction.default-timeout", "600");
     properties.put("spring.flyway.enabled", "false");
@@ -98,7 +93,7 @@ public abstract class SpringLibrary implements Library {
     context = application.run();
     // No setting gives a deferred timeout another length, and 30 s would end the waits of tests.
     new DirectFieldAccessor(context.getBean(GavelTransactionManager.class))
-        .setPropertyValue("workflow.defersTimeout", isCurrent);
+        .setPropertyValue("workflow.defersTimeout", true);
     Settings.BANKS.forEach(bank -> banks.put(bank, context.getBean(bank, DataSource.class)));
     service = context.getBean(Service.class);
     rest = !settings.isService() ? null : RestClient.builder()
@@ -113,9 +108,6 @@ public abstract class SpringLibrary implements Library {
 
   /** Does what a variant's name says, within a transaction. */
   protected abstract void misuse(String variant) throws Exception;
-
-  /** Returns the library's own manager for one database. */
-  protected abstract PlatformTransactionManager localManager(String at);
 
   @Override
   public void transaction(Step step, Body body) {
@@ -177,9 +169,11 @@ public abstract class SpringLibrary implements Library {
     manager.commit(status);
   }
 
+  /** An entity manager factory in JTA mode has no local transactions, so this uses JDBC. */
   @Override
   public void local(String at, Body body) {
-    new TransactionTemplate(localManager(at)).execute(status -> TemplateWork.run(body, work()));
+    new TransactionTemplate(new JdbcTransactionManager(banks.get(at)))
+        .execute(status -> TemplateWork.run(body, new StarterWork()));
   }
 
   @Override

@@ -147,7 +147,7 @@ final class DisconnectChecks extends Checks {
   void statementThrowsTheDriversException() throws IOException {
     DataSource bank = new DriverManagerDataSource(startRelays(A) + "&sslmode=disable");
     trigger = "DELETE"; // An error of the first statement also fails the branch's opening.
-    try (Gavel gavel = Gavel.builder().address(System.getenv("GAVEL_URL").split(",")).build()) {
+    try (Gavel gavel = Gavel.connect()) {
       PSQLException error = assertThrows(PSQLException.class,
           () -> gavel.transaction(Options.over(), tx -> {
             Connection connection = tx.join("bank_a", bank);
@@ -168,7 +168,7 @@ final class DisconnectChecks extends Checks {
         .run("--spring.config.name=checks", "--server.address=127.0.0.1", "--server.port=0",
             "--spring.datasource.url=" + bank + "&currentSchema=${SCHEMA}",
             "--gavel.address=" + startRelays(System.getenv("GAVEL_URL")),
-            "--gavel.plain-commit=true", "--gavel.patience=1s", "--gavel.connect-timeout=1s")) {
+            "--gavel.patience=1s", "--gavel.connect-timeout=1s")) {
       String url = "http://127.0.0.1:" + context.getEnvironment().getProperty("local.server.port");
       List<String> wrong = new ArrayList<>();
       for (String text : List.of("POST", "INSERT", "DELETE", "COMMIT", "PREPARE TR", "/Commit")) {

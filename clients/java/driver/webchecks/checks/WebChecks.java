@@ -252,18 +252,14 @@ final class WebChecks extends Checks {
   }
 
   @Test
-  void tenantOfTheHandlerIsUsedOrRefused() throws SQLException {
+  void tenantOfTheHandlerIsUsed() {
     var tenants = SharedEntityManagerCreator
         .createSharedEntityManager(context.getBean("tenants", EntityManagerFactory.class));
     Handler handler = response -> {
       Tenant.name = entry;
       return ((Session) tenants).getTenantIdentifier();
     };
-    if (Boolean.getBoolean("gavel.jta")) {
-      assertEquals(entry, template.execute(status -> call("/", handler)));
-    } else {
-      expectRollback("set gavel.jta=true", () -> writeAnd(handler));
-    }
+    assertEquals(entry, template.execute(status -> call("/", handler)));
   }
 
   @Test

@@ -24,7 +24,7 @@ final class WrapperChecks extends Checks {
     void run(Connection bank) throws SQLException;
   }
 
-  private final Gavel gavel = Gavel.builder().build();
+  private final Gavel gavel = Gavel.connect();
 
   @ParameterizedTest
   @EnumSource(Stack.class)
@@ -35,7 +35,8 @@ final class WrapperChecks extends Checks {
       Ending failBlock = connection -> {
         throw new SQLException("declined");
       };
-      Ending ignoreError = connection -> assertThrows(SQLException.class, () -> insert(connection));
+      Ending ignoreError = connection -> assertThrows(SQLException.class,
+          () -> connection.createStatement().execute("SELECT refuse('40001')"));
       Ending loseSession = connection -> killSession(connection, at == 0 ? A : B);
       for (Ending failure : List.of(failBlock, ignoreError, Connection::commit, loseSession)) {
         SQLException error = assertThrows(SQLException.class, () -> transfer(pools, at, failure));

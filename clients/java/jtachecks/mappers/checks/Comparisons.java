@@ -1,8 +1,6 @@
 package checks;
 
-
 import com.zaxxer.hikari.HikariDataSource;
-import io.github.gaveltx.spring.GavelAutoConfiguration;
 import java.util.List;
 import javax.sql.DataSource;
 import org.jdbi.v3.core.Jdbi;
@@ -84,13 +82,8 @@ abstract class Comparisons extends Checks {
     });
   }
 
-  /** The older prefix selects the older modes. */
-  static ApplicationContextRunner newRunner(boolean isJta) {
-    return !isJta ? new BootChecks().runner : new ApplicationContextRunner()
-        .withUserConfiguration(GavelAutoConfiguration.class)
-        .withPropertyValues("gavel.databases.bank_a.url=" + A, "gavel.databases.bank_b.url=" + B,
-            "gavel.databases.bank_a.hikari.minimum-idle=0",
-            "gavel.databases.bank_b.hikari.minimum-idle=0");
+  static ApplicationContextRunner newRunner() {
+    return new BootChecks().runner;
   }
 
   static App findApp(ApplicationContext context) {
@@ -98,12 +91,12 @@ abstract class Comparisons extends Checks {
         context.getBean(PlatformTransactionManager.class));
   }
 
-  /** Runs a program within a transaction: without gavel, in both modes, and in test mode. */
+  /** Runs a program within a transaction: without gavel, with gavel, and in test mode. */
   void compare(Program program) {
     App without = new App(plain, new JdbcTransactionManager(plain));
     without.inTransaction(() -> program.run(without));
-    for (var runner : List.of(newRunner(true), newRunner(false),
-        newRunner(true).withPropertyValues("gavel.test-mode=true"))) {
+    for (var runner : List.of(newRunner(),
+        newRunner().withPropertyValues("gavel.test-mode=true"))) {
       runner.run(context -> {
         App app = findApp(context);
         app.inTransaction(() -> program.run(app));

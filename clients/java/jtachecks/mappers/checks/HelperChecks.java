@@ -65,13 +65,13 @@ final class HelperChecks extends Comparisons {
   }
 
   private static void withGavel(Program program) {
-    newRunner(true).run(context -> program.run(findApp(context)));
+    newRunner().run(context -> program.run(findApp(context)));
   }
 
   /** JobRunr uses its connection in this way. */
   @Test
   void committedWorkFollowsTheOuterTransaction() {
-    newRunner(true).run(context -> {
+    newRunner().run(context -> {
       App app = findApp(context);
       Program enqueue = unused -> {
         BootChecks.writeBoth(context, entry);
@@ -179,7 +179,7 @@ final class HelperChecks extends Comparisons {
   /** Under JTA, a program may leave the mode of such a pool alone, and never call commit. */
   @Test
   void poolWithoutAutoCommitKeepsUncommittedWork() {
-    newRunner(true).withPropertyValues("gavel.databases.bank_b.hikari.auto-commit=false")
+    newRunner().withPropertyValues("gavel.databases.bank_b.hikari.auto-commit=false")
         .run(context -> {
           App app = findApp(context);
           app.inTransaction(() -> {
@@ -250,7 +250,7 @@ final class HelperChecks extends Comparisons {
   /** The wrapper is above gavel's DataSource, below it, below a tracer, or an aspect. */
   @Test
   void wrapperSetsEachTenant() {
-    newRunner(true).run(context -> {
+    newRunner().run(context -> {
       App app = findApp(context);
       GavelJta jta = context.getBean(GavelJta.class);
       DataSource hook = withTenants(new DriverManagerDataSource(B));
@@ -284,7 +284,7 @@ final class HelperChecks extends Comparisons {
 
   /** The application's DataSource is between gavel's and a pool of the given size. */
   private static void withTenantPool(int size, Program program) {
-    newRunner(true).run(context -> {
+    newRunner().run(context -> {
       try (HikariDataSource pool = new HikariDataSource()) {
         pool.setJdbcUrl(B);
         pool.setMaximumPoolSize(size);
@@ -351,7 +351,7 @@ final class HelperChecks extends Comparisons {
 
   @Test
   void leftoverRowsAreRefused() {
-    newRunner(true).run(context -> {
+    newRunner().run(context -> {
       try (HikariDataSource pool = new HikariDataSource()) {
         pool.setJdbcUrl(B);
         pool.setConnectionInitSql(STAGE + "DELETE ROWS");

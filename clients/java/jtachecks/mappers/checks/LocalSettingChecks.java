@@ -166,7 +166,7 @@ final class LocalSettingChecks extends Comparisons {
 
   @Test
   void jdbiTransactionStartsWithOuterValues() {
-    newRunner(true).run(context -> {
+    newRunner().run(context -> {
       App app = findApp(context);
       app.inTransaction(() -> {
         app.jdbc().execute("SET LOCAL app.tenant = 1");
@@ -188,7 +188,7 @@ final class LocalSettingChecks extends Comparisons {
   /** Such a branch has no opening, so the client's read begins the server's transaction. */
   @Test
   void readOnlyTransactionSwitchesSettings() {
-    newRunner(true).run(context -> {
+    newRunner().run(context -> {
       App app = findApp(context);
       TransactionTemplate template = new TransactionTemplate(app.manager());
       template.setReadOnly(true);
@@ -204,7 +204,7 @@ final class LocalSettingChecks extends Comparisons {
 
   @Test
   void restoredTimeoutKeepsTheLimit() {
-    newRunner(true).run(context -> {
+    newRunner().run(context -> {
       App app = findApp(context);
       app.inTransaction(() -> {
         app.jdbi().useTransaction(handle -> handle.execute("SET LOCAL statement_timeout = '20s'"));
@@ -219,7 +219,7 @@ final class LocalSettingChecks extends Comparisons {
   /** The lock restarts the branch, which must repeat the end of the first transaction. */
   @Test
   void lockStillPrecedesTheSnapshot() {
-    newRunner(true).run(context -> {
+    newRunner().run(context -> {
       App app = findApp(context);
       TransactionTemplate template = new TransactionTemplate(app.manager());
       template.setIsolationLevel(ISOLATION_REPEATABLE_READ);
@@ -269,7 +269,7 @@ final class LocalSettingChecks extends Comparisons {
 
   @Test
   void jtaTransactionsKeepSeparateSettings() {
-    newRunner(true).run(context -> {
+    newRunner().run(context -> {
       App app = findApp(context);
       GavelJta jta = context.getBean(GavelJta.class);
       jta.begin();
@@ -310,12 +310,6 @@ final class LocalSettingChecks extends Comparisons {
       });
       assertEquals(0, app.countDocs());
     });
-  }
-
-  @Test
-  void resourceLocalSessionIsRefused() {
-    newRunner(false).withUserConfiguration(BootChecks.FactoryOfBank.class).run(context ->
-        expectRefusal(findApp(context), "COMMIT", () -> setInOwnSession(context)));
   }
 
   @Entity(name = "docs")
@@ -359,7 +353,7 @@ final class LocalSettingChecks extends Comparisons {
     App without = new App(plain, new JpaTransactionManager(local.getObject()));
     without.inTransaction(() -> program.accept(without, local.getObject()));
     local.destroy();
-    newRunner(true).withUserConfiguration(FactoryOfDocs.class).run(context -> {
+    newRunner().withUserConfiguration(FactoryOfDocs.class).run(context -> {
       App app = findApp(context);
       app.inTransaction(() -> program.accept(app, context.getBean(EntityManagerFactory.class)));
     });

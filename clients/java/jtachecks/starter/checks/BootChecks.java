@@ -6,10 +6,6 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import ch.qos.logback.classic.Level;
-import ch.qos.logback.classic.Logger;
-import ch.qos.logback.classic.spi.ILoggingEvent;
-import ch.qos.logback.core.read.ListAppender;
 import com.sun.net.httpserver.HttpServer;
 import io.github.gaveltx.spring.GavelAutoConfiguration;
 import jakarta.jms.ConnectionFactory;
@@ -26,7 +22,6 @@ import javax.sql.DataSource;
 import org.apache.activemq.ActiveMQConnectionFactory;
 import org.apache.activemq.broker.BrokerService;
 import org.junit.jupiter.api.Test;
-import org.slf4j.LoggerFactory;
 import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.boot.autoconfigure.AutoConfigurationPackage;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
@@ -56,9 +51,9 @@ final class BootChecks extends Checks {
   private final List<String> tokens = new CopyOnWriteArrayList<>();
   final ApplicationContextRunner runner = new ApplicationContextRunner()
       .withUserConfiguration(GavelAutoConfiguration.class)
-      .withPropertyValues("gavel.resources.bank_a.url=" + A, "gavel.resources.bank_b.url=" + B,
-          "gavel.resources.bank_a.hikari.minimum-idle=0",
-          "gavel.resources.bank_b.hikari.minimum-idle=0");
+      .withPropertyValues("gavel.databases.bank_a.url=" + A, "gavel.databases.bank_b.url=" + B,
+          "gavel.databases.bank_a.hikari.minimum-idle=0",
+          "gavel.databases.bank_b.hikari.minimum-idle=0");
 
   @AutoConfigurationPackage(basePackages = "shop")
   static class Entities {}
@@ -91,27 +86,11 @@ final class BootChecks extends Checks {
     application.run(context -> assertNull(context.getStartupFailure()));
   }
 
-  static void expectWarning(String advice, Runnable work) {
-    Logger log = (Logger) LoggerFactory.getLogger("io.github.gaveltx");
-    ListAppender<ILoggingEvent> events = new ListAppender<>();
-    events.start();
-    log.addAppender(events);
-    log.setLevel(Level.WARN);
-    try {
-      work.run();
-    } finally {
-      log.setLevel(null);
-      log.detachAppender(events);
-    }
-    assertTrue(events.list.toString().contains(advice), events.list.toString());
-  }
-
   @Test
-  void jmsWarnsOrMustBeIndependent() {
+  void jmsMustBeIndependent() {
     ApplicationContextRunner application = runner.withBean("queues", ConnectionFactory.class,
         () -> new ActiveMQConnectionFactory("vm://none?create=false"));
-    expectWarning("[queues] cannot take", () -> expectStart(application));
-    expectRefusal(application.withPropertyValues("gavel.jta=true"), "[queues] cannot take");
+    expectRefusal(application, "[queues] cannot take");
   }
 
   @Test
@@ -145,13 +124,12 @@ final class BootChecks extends Checks {
     ApplicationContextRunner application = runner
         .withBean("other", JdbcTransactionManager.class, () -> new JdbcTransactionManager(pool))
         .withInitializer(context -> context.getBeanFactory().registerSingleton("early", pool));
-    expectStart(application);
-    expectRefusal(application.withPropertyValues("gavel.jta=true"), "[early, other] cannot take");
-    expectStart(application.withPropertyValues("gavel.jta=true", "gavel.independent=early,other"));
+    expectRefusal(application, "[early, other] cannot take");
+    expectStart(application.withPropertyValues("gavel.independent=early,other"));
   }
 
   @Test
-  void secondManagerCannotCommitAloneWithoutJta() {
+  void secondManagerCannotCommitAlone() {
     runner.withBean("other", DataSource.class, () -> new DriverManagerDataSource(B))
         .run(context -> {
           JdbcTemplate jdbc = jdbc(context, "other");
@@ -165,7 +143,7 @@ final class BootChecks extends Checks {
   @Test
   void templateWithHiddenPoolMustBeIndependent() {
     JdbcTemplate own = new JdbcTemplate(new DriverManagerDataSource(B));
-    ApplicationContextRunner application = runner.withPropertyValues("gavel.jta=true")
+    ApplicationContextRunner application = runner
         .withBean("own", JdbcTemplate.class, () -> own).withBean("named",
             NamedParameterJdbcTemplate.class, () -> new NamedParameterJdbcTemplate(own));
     expectRefusal(application, "[named, own] cannot take");
@@ -173,8 +151,8 @@ final class BootChecks extends Checks {
   }
 
   @Test
-  void jtaFactoryWithHiddenPoolMustBeIndependent() {
-    expectRefusal(withAuditFactory("gavel.jta=true"), "declare its DataSource as a bean");
+  void factoryWithHiddenPoolMustBeIndependent() {
+    expectRefusal(withAuditFactory(), "declare its DataSource as a bean");
   }
 
   @Test
@@ -205,19 +183,17 @@ final class BootChecks extends Checks {
   /** Hibernate deletes a reference without loading it, so the session has no entities. */
   @Test
   void savepointCannotUndoAPendingDelete() {
-    for (String mode : List.of("gavel.jta=true", "gavel.jta=false")) {
-      runner.withUserConfiguration(FactoryOfBank.class).withPropertyValues(mode).run(context -> {
-        var entries = SharedEntityManagerCreator
-            .createSharedEntityManager(context.getBean(EntityManagerFactory.class));
-        writeBoth(context, entry);
-        expectAdvice("use REQUIRES_NEW", () -> template(context).executeWithoutResult(status -> {
-          Object savepoint = status.createSavepoint();
-          entries.remove(entries.getReference(Shop.Entry.class, entry));
-          status.rollbackToSavepoint(savepoint);
-        }));
-        assertEquals("ab", where(entry));
-      });
-    }
+    runner.withUserConfiguration(FactoryOfBank.class).run(context -> {
+      var entries = SharedEntityManagerCreator
+          .createSharedEntityManager(context.getBean(EntityManagerFactory.class));
+      writeBoth(context, entry);
+      expectAdvice("use REQUIRES_NEW", () -> template(context).executeWithoutResult(status -> {
+        Object savepoint = status.createSavepoint();
+        entries.remove(entries.getReference(Shop.Entry.class, entry));
+        status.rollbackToSavepoint(savepoint);
+      }));
+      assertEquals("ab", where(entry));
+    });
   }
 
   private ApplicationContextRunner withAuditFactory(String... settings) {
@@ -228,7 +204,7 @@ final class BootChecks extends Checks {
 
   @Test
   void changeOfAnIndependentEntityMustBeSaved() {
-    withAuditFactory("gavel.independent=audit", "gavel.jta=true").run(context -> {
+    withAuditFactory("gavel.independent=audit").run(context -> {
       var factory = context.getBean(EntityManagerFactory.class);
       var audit = SharedEntityManagerCreator.createSharedEntityManager(factory);
       var own = new TransactionTemplate(new JpaTransactionManager(factory));
@@ -252,17 +228,6 @@ final class BootChecks extends Checks {
   }
 
   @Test
-  void changeOfAnIndependentEntityWarnsWithoutJta() {
-    withAuditFactory("gavel.independent=audit").run(context -> {
-      var audit = SharedEntityManagerCreator
-          .createSharedEntityManager(context.getBean(EntityManagerFactory.class));
-      jdbc(context, "bank_b").update("INSERT INTO acct VALUES (?, 0)", entry);
-      expectWarning("its own transaction manager",
-          () -> template(context).execute(status -> audit.find(Shop.Account.class, entry).bal++));
-    });
-  }
-
-  @Test
   void independentFactoryNeedsItsOwnTransaction() {
     withAuditFactory()
         .withPropertyValues("gavel.independent=audit").run(context -> {
@@ -278,11 +243,16 @@ final class BootChecks extends Checks {
           assertEquals("b", where(entry));
           expectAdvice("its own transaction manager",
               () -> template(context).execute(status -> audit.merge(row)));
+          expectAdvice("its own transaction manager", () -> template(context).execute(status -> {
+            try (var closed = factory.createEntityManager()) {
+              return closed.merge(row);
+            }
+          }));
         });
   }
 
   /** Runs a check with a coordinator that refuses every call, and records the calls' tokens. */
-  private void runWithoutCoordinator(String setting, ContextConsumer<ApplicationContext> check)
+  private void runWithoutCoordinator(ContextConsumer<ApplicationContext> check, String... settings)
       throws IOException {
     tokens.clear();
     HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
@@ -294,7 +264,7 @@ final class BootChecks extends Checks {
     });
     server.start();
     try {
-      runner.withPropertyValues(setting, "management.health.gavel.enabled=true",
+      runner.withPropertyValues(settings).withPropertyValues(
           "gavel.address=http://127.0.0.1:" + server.getAddress().getPort()).run(check);
     } finally {
       server.stop(0);
@@ -303,7 +273,7 @@ final class BootChecks extends Checks {
 
   @Test
   void oneDatabaseNeedsNoCoordinator() throws Exception {
-    runWithoutCoordinator("gavel.plain-commit=true", context ->
+    runWithoutCoordinator(context ->
         template(context).executeWithoutResult(status -> {
           JdbcTemplate a = jdbc(context, "bank_a");
           a.execute("CREATE TEMPORARY TABLE due ON COMMIT DROP AS SELECT '" + entry + "'");
@@ -315,26 +285,21 @@ final class BootChecks extends Checks {
 
   @Test
   void testModeNeedsNoCoordinator() throws Exception {
-    runWithoutCoordinator("gavel.test-mode=true", context -> {
+    runWithoutCoordinator(context -> {
       template(context).executeWithoutResult(status -> {
         writeBoth(context, entry);
         status.setRollbackOnly();
       });
       assertEquals("", where(entry));
       template(context).executeWithoutResult(status -> writeBoth(context, entry));
-    });
+    }, "gavel.test-mode=true");
     assertEquals("ab[]", where(entry) + tokens);
-  }
-
-  @Test
-  void healthIsOffWithoutJta() {
-    runner.run(context -> assertFalse(context.containsBean("gavelHealthIndicator")));
   }
 
   @Test
   void healthIsDownAndTheTokenFileIsReread() throws Exception {
     Path file = Files.writeString(Path.of("token"), "unused");
-    runWithoutCoordinator("gavel.token-file=token", context -> {
+    runWithoutCoordinator(context -> {
       for (String token : List.of("first", "second")) {
         Files.writeString(file, token + "\n");
         await(() -> {
@@ -342,7 +307,7 @@ final class BootChecks extends Checks {
           assertTrue(tokens.contains("Bearer " + token), tokens.toString());
         });
       }
-    });
+    }, "gavel.token-file=token");
   }
 
   static void awaitHealthy(ApplicationContext context) {

@@ -26,12 +26,12 @@ final class CostChecks extends Checks {
       "BEGIN DECLARE SELECT select | update | SET CLOSE COMMIT |";
   private static final String TIMED_READER = "BEGIN SET SELECT select | ROLLBACK |";
 
-  private static ApplicationContextRunner configure(String prefix, String... settings) {
+  private static ApplicationContextRunner configure(String... settings) {
     return new ApplicationContextRunner()
         .withUserConfiguration(GavelAutoConfiguration.class, BootChecks.FactoryOfBank.class)
         .withPropertyValues(settings).withPropertyValues(
-            prefix + ".bank_b.hikari.maximum-pool-size=1",
-            prefix + ".bank_b.url=" + B + "&sslmode=disable&socketFactory=checks.WireLog");
+            "gavel.databases.bank_b.hikari.maximum-pool-size=1",
+            "gavel.databases.bank_b.url=" + B + "&sslmode=disable&socketFactory=checks.WireLog");
   }
 
   @BeforeEach
@@ -59,11 +59,11 @@ final class CostChecks extends Checks {
   @Test
   void oneDatabaseAddsOnlyTheGuard() {
     String reader = "BEGIN READ ONLY select | COMMIT |";
-    configure("gavel.resources").run(context -> assertEquals(
+    configure("gavel.independent=entries").run(context -> assertEquals(
         List.of("BEGIN select | update | COMMIT |", reader), recordJpa(context,
             new TransactionTemplate(
                 new JpaTransactionManager(context.getBean(EntityManagerFactory.class))))));
-    configure("gavel.databases").run(context -> {
+    configure().run(context -> {
       TransactionTemplate template = BootChecks.template(context);
       assertEquals(List.of("BEGIN DECLARE select | update | CLOSE COMMIT |", reader),
           recordJpa(context, template));
@@ -80,12 +80,8 @@ final class CostChecks extends Checks {
   }
 
   @Test
-  void defaultTimeoutAndOlderPrefixHaveLimitsFromTheStart() {
-    for (ApplicationContextRunner application : List.of(
-        configure("gavel.databases", "spring.transaction.default-timeout=120"),
-        configure("gavel.resources", "gavel.jta=true", "gavel.plain-commit=true"))) {
-      application.run(context -> assertEquals(
-          List.of(TIMED_WRITER, TIMED_READER), recordJpa(context, BootChecks.template(context))));
-    }
+  void defaultTimeoutSetsLimitsFromTheStart() {
+    configure("spring.transaction.default-timeout=120").run(context -> assertEquals(
+        List.of(TIMED_WRITER, TIMED_READER), recordJpa(context, BootChecks.template(context))));
   }
 }

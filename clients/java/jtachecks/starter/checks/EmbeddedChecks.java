@@ -18,8 +18,8 @@ import org.springframework.transaction.support.TransactionTemplate;
 final class EmbeddedChecks {
   private final ApplicationContextRunner runner = new ApplicationContextRunner()
       .withUserConfiguration(GavelAutoConfiguration.class).withPropertyValues(
-          "gavel.resources.bank_a.url=jdbc:h2:mem:a",
-          "gavel.resources.bank_b.url=jdbc:hsqldb:mem:b", "gavel.resources.bank_b.username=SA");
+          "gavel.databases.bank_a.url=jdbc:h2:mem:a",
+          "gavel.databases.bank_b.url=jdbc:hsqldb:mem:b", "gavel.databases.bank_b.username=SA");
 
   @Test
   void testModeCommitsAndRollsBackBoth() {

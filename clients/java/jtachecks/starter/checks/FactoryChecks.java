@@ -7,7 +7,7 @@ import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 /** The detection of other systems' beans, with their real types. No such bean is created. */
 final class FactoryChecks extends Checks {
   @Test
-  void otherBeansWarnOrMustBeIndependent() throws ClassNotFoundException {
+  void otherBeansMustBeIndependent() throws ClassNotFoundException {
     for (String type : List.of("io.r2dbc.spi.ConnectionFactory",
         "jakarta.jms.XAConnectionFactory", "jakarta.resource.cci.ConnectionFactory",
         "jakarta.transaction.TransactionManager", "jakarta.transaction.UserTransaction",
@@ -17,10 +17,8 @@ final class FactoryChecks extends Checks {
         "org.springframework.kafka.core.DefaultKafkaProducerFactory",
         "org.springframework.orm.jpa.JpaTransactionManager")) {
       ApplicationContextRunner application = withBean(Class.forName(type));
-      BootChecks.expectWarning("[other] cannot take", () -> BootChecks.expectStart(application));
-      ApplicationContextRunner strict = application.withPropertyValues("gavel.jta=true");
-      BootChecks.expectRefusal(strict, "[other] cannot take");
-      BootChecks.expectStart(strict.withPropertyValues("gavel.independent=other"));
+      BootChecks.expectRefusal(application, "[other] cannot take");
+      BootChecks.expectStart(application.withPropertyValues("gavel.independent=other"));
     }
   }
 

@@ -43,7 +43,7 @@ final class IsolationChecks extends Checks {
   private static final ExtendedOptions BOTH = Options.over("bank_b", "bank_a")
       .withTimeout(Duration.ofMinutes(2)).withGlobalLevel(SERIALIZABLE);
 
-  private final Gavel gavel = Gavel.builder().plainCommit(true).build();
+  private final Gavel gavel = Gavel.connect();
   private final DataSource a = new DriverManagerDataSource(A);
   private final DataSource b = new DriverManagerDataSource(B);
 
@@ -206,10 +206,6 @@ final class IsolationChecks extends Checks {
   @Nested
   final class WithSpring extends ShopChecks {
     private final GavelTransactionManager manager = context.getBean(GavelTransactionManager.class);
-
-    WithSpring() {
-      super(true);
-    }
 
     private TransactionStatus beginMethod(String level) {
       DefaultTransactionAttribute method = new DefaultTransactionAttribute();

@@ -29,13 +29,9 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 import org.springframework.transaction.support.TransactionTemplate;
 import shop.Shop;
 
-/** In JTA mode, every session commits with the transaction. */
+/** Every session commits with the transaction. */
 final class JtaModeChecks extends ShopChecks {
   private final GavelJta jta = context.getBean(GavelJta.class);
-
-  JtaModeChecks() {
-    super(true);
-  }
 
   @Test
   void everySessionFollowsTheOutcome() throws SQLException {

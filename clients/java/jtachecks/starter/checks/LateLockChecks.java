@@ -18,7 +18,7 @@ import org.junit.jupiter.api.Test;
 
 /** A LOCK TABLE after NOTIFY either precedes the snapshot, or causes a warning. */
 final class LateLockChecks extends Checks {
-  private final Gavel gavel = Gavel.builder().plainCommit(true).build();
+  private final Gavel gavel = Gavel.connect();
 
   private boolean warns(Options.Isolation level, String first, boolean isHidden)
       throws SQLException {

@@ -46,61 +46,50 @@ final class ManagerChecks extends Checks {
   }
 
   @Test
-  void managersWorkInJtaMode() {
-    checkManagers(BootChecks.FactoryOfBank.class, true);
-  }
-
-  @Test
-  void managersWorkWithoutJtaMode() {
-    checkManagers(BootChecks.FactoryOfBank.class, false);
+  void managersWork() {
+    checkManagers(BootChecks.FactoryOfBank.class);
   }
 
   @Test
   void managersWorkWithAnInitializedFactory() {
-    checkManagers(InitializedFactory.class, true);
+    checkManagers(InitializedFactory.class);
   }
 
-  private void checkManagers(Class<?> beans, boolean isJta) {
-    new BootChecks().runner.withUserConfiguration(beans).withPropertyValues("gavel.jta=" + isJta,
-        "gavel.strict-pools=" + isJta, "gavel.plain-commit=" + isJta).run(context -> {
-          application = context;
-          jta = context.getBean(GavelJta.class);
-          gavel = context.getBean(PlatformTransactionManager.class);
-          bank = new JdbcTemplate(context.getBean("bank_b", DataSource.class));
-          var factory = context.getBean(EntityManagerFactory.class);
-          var jdbc = new JdbcTransactionManager(bank.getDataSource());
-          var jpa = new JpaTransactionManager(factory);
-          checkManager(jdbc, this::insertRow);
-          checkManager(new JtaTransactionManager(jta, jta), this::insertRow);
-          checkManager(jpa, this::insertRow);
-          checkManager(jpa, () ->
-              SharedEntityManagerCreator.createSharedEntityManager(factory).persist(newRow()));
-          assertEquals("/b", runAround(false, () ->
-              run(jpa, REQUIRED, true, () -> run(jpa, REQUIRES_NEW, true, this::insertRow))));
-          assertEquals("/", runAround(false, () -> {
-            run(jpa, REQUIRED, true, () -> {});
-            run(gavel, REQUIRES_NEW, true, () -> {});
-            run(jdbc, REQUIRED, true, this::insertRow);
-          }));
-          SpringChecks.expectAdvice("use gavel's transaction manager",
-              () -> runAround(true, () -> run(jdbc, NESTED, true, this::insertRow)));
-          checkSuspension(jdbc, REQUIRES_NEW);
-          checkSuspension(jdbc, NOT_SUPPORTED);
-          if (isJta) {
-            assertEquals("ab/b", runAround(true, () -> run(jpa, NESTED, true, this::insertRow)));
-            assertThrows(UnexpectedRollbackException.class,
-                () -> runAround(true, () -> run(jpa, NESTED, false, this::insertRow)));
-          } else {
-            checkSuspension(jpa, REQUIRES_NEW);
-            checkSuspension(jpa, NOT_SUPPORTED);
-          }
-          assertEquals("/", runAround(false, () -> {
-            var session = EntityManagerFactoryUtils.getTransactionalEntityManager(factory);
-            session.persist(newRow());
-            run(jdbc, NOT_SUPPORTED, true, session::flush);
-          }));
-          assertEquals(Map.of(), TransactionSynchronizationManager.getResourceMap());
-        });
+  private void checkManagers(Class<?> beans) {
+    new BootChecks().runner.withUserConfiguration(beans).run(context -> {
+      application = context;
+      jta = context.getBean(GavelJta.class);
+      gavel = context.getBean(PlatformTransactionManager.class);
+      bank = new JdbcTemplate(context.getBean("bank_b", DataSource.class));
+      var factory = context.getBean(EntityManagerFactory.class);
+      var jdbc = new JdbcTransactionManager(bank.getDataSource());
+      var jpa = new JpaTransactionManager(factory);
+      checkManager(jdbc, this::insertRow);
+      checkManager(new JtaTransactionManager(jta, jta), this::insertRow);
+      checkManager(jpa, this::insertRow);
+      checkManager(jpa, () ->
+          SharedEntityManagerCreator.createSharedEntityManager(factory).persist(newRow()));
+      assertEquals("/b", runAround(false, () ->
+          run(jpa, REQUIRED, true, () -> run(jpa, REQUIRES_NEW, true, this::insertRow))));
+      assertEquals("/", runAround(false, () -> {
+        run(jpa, REQUIRED, true, () -> {});
+        run(gavel, REQUIRES_NEW, true, () -> {});
+        run(jdbc, REQUIRED, true, this::insertRow);
+      }));
+      SpringChecks.expectAdvice("use gavel's transaction manager",
+          () -> runAround(true, () -> run(jdbc, NESTED, true, this::insertRow)));
+      checkSuspension(jdbc, REQUIRES_NEW);
+      checkSuspension(jdbc, NOT_SUPPORTED);
+      assertEquals("ab/b", runAround(true, () -> run(jpa, NESTED, true, this::insertRow)));
+      assertThrows(UnexpectedRollbackException.class,
+          () -> runAround(true, () -> run(jpa, NESTED, false, this::insertRow)));
+      assertEquals("/", runAround(false, () -> {
+        var session = EntityManagerFactoryUtils.getTransactionalEntityManager(factory);
+        session.persist(newRow());
+        run(jdbc, NOT_SUPPORTED, true, session::flush);
+      }));
+      assertEquals(Map.of(), TransactionSynchronizationManager.getResourceMap());
+    });
   }
 
   /** Only the manager's own database leaves the transaction. */

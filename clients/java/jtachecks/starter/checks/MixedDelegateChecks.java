@@ -13,7 +13,7 @@ import java.util.List;
 import org.junit.jupiter.api.Test;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 
-/** The operator has chosen bank_a at PostgreSQL, and bank_b at MariaDB has markers too. */
+/** The operator has chosen bank_a at PostgreSQL, and bank_b is at MariaDB. */
 final class MixedDelegateChecks extends Checks {
   private static final List<List<String>> ORDERS =
       List.of(List.of("bank_a", "bank_b"), List.of("bank_b", "bank_a"));
@@ -30,9 +30,10 @@ final class MixedDelegateChecks extends Checks {
     });
   }
 
+  /** It needs bank_b without markers. */
   @Test
   void postgresDecidesBesideXa() throws SQLException {
-    try (Gavel gavel = Gavel.configure().nativeMysql(false).build()) {
+    try (Gavel gavel = Gavel.connect()) {
       for (List<String> order : ORDERS) {
         book(gavel, order, "NOTIFY unheard");
         assertEquals("ab", where(entry));
@@ -40,6 +41,7 @@ final class MixedDelegateChecks extends Checks {
     }
   }
 
+  /** It needs bank_b with markers. */
   @Test
   void branchWithoutXaStaysTheDelegate() throws SQLException {
     try (Gavel gavel = Gavel.connect()) {

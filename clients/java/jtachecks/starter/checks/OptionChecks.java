@@ -39,7 +39,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 final class OptionChecks extends Checks {
   private final DataSource pool = new DriverManagerDataSource(A);
   private final Gavel gavel =
-      Gavel.builder().plainCommit(true).connectTimeout(Duration.ofMinutes(1)).build();
+      Gavel.configure().connectTimeout(Duration.ofMinutes(1)).build();
 
   @Test
   void orderOfTheOptionsDoesNotMatter() {
@@ -55,7 +55,7 @@ final class OptionChecks extends Checks {
 
   @Test
   void committedKeyRunsNothing() throws SQLException {
-    for (Gavel client : List.of(gavel, Gavel.builder().testMode(true).build())) {
+    for (Gavel client : List.of(gavel, Gavel.configure().testMode(true).build())) {
       for (Options named :
           List.of(Options.over(), Options.over("bank_a"), Options.over("bank_a", "bank_b"))) {
         chooseEntry();
@@ -134,7 +134,7 @@ final class OptionChecks extends Checks {
 
   @Test
   void outageRefusesOnlyTheUseOfADatabase() throws SQLException {
-    Gavel client = Gavel.builder().address(System.getProperty("outage")).build();
+    Gavel client = Gavel.configure().address(System.getProperty("outage")).build();
     Options both = Options.over("bank_a", "bank_b");
     for (var options : List.of(ExtendedOptions.of(both), both.withIdempotencyKey(entry))) {
       var refusal = assertThrows(RefusedException.class, () -> client.transaction(options,
@@ -156,7 +156,7 @@ final class OptionChecks extends Checks {
 
   @Test
   void calledServiceVotesOnAnOutageOnlyAfterAUse() throws SQLException {
-    Gavel service = Gavel.builder().address(System.getProperty("outage")).build();
+    Gavel service = Gavel.configure().address(System.getProperty("outage")).build();
     Options both = Options.over("bank_a", "bank_b");
     try (var caller = gavel.begin(both)) {
       Part part = new Part(List.of(caller.id()), List.of(), votes -> {});

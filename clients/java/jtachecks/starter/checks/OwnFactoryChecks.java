@@ -9,6 +9,7 @@ import java.util.List;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Qualifier;
+import org.springframework.boot.LazyInitializationBeanFactoryPostProcessor;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.context.ApplicationContext;
@@ -16,6 +17,7 @@ import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
 import org.springframework.orm.jpa.SharedEntityManagerCreator;
+import org.springframework.transaction.support.TransactionTemplate;
 import shop.Shop;
 
 /** Entity manager factories that Spring does not initialize at the usual time. */
@@ -29,6 +31,15 @@ final class OwnFactoryChecks extends Checks {
     EntityManagerFactory entityManagerFactory(@Qualifier("bank_a") DataSource bank) {
       var factory = BootChecks.newFactory(bank);
       factory.setJtaDataSource(bank);
+      factory.afterPropertiesSet();
+      return factory.getObject();
+    }
+  }
+
+  static class ResourceLocal {
+    @Bean
+    EntityManagerFactory entries(@Qualifier("bank_a") DataSource bank) {
+      var factory = BootChecks.newFactory(bank);
       factory.afterPropertiesSet();
       return factory.getObject();
     }
@@ -67,10 +78,27 @@ final class OwnFactoryChecks extends Checks {
   }
 
   @Test
+  void resourceLocalFactoryMustBeIndependent() {
+    var application = new BootChecks().runner.withUserConfiguration(ResourceLocal.class);
+    BootChecks.expectRefusal(application, "call setJtaDataSource");
+    BootChecks.expectStart(application.withPropertyValues("gavel.independent=entries"));
+  }
+
+  @Test
+  void lazyResourceLocalFactoryRefusesTheTransaction() {
+    new BootChecks().runner.withUserConfiguration(ResourceLocal.class)
+        .withInitializer(context ->
+            context.addBeanFactoryPostProcessor(new LazyInitializationBeanFactoryPostProcessor()))
+        .run(context -> {
+          TransactionTemplate template = template(context);
+          SpringChecks.expectAdvice("call setJtaDataSource", () -> template.execute(status -> 1));
+        });
+  }
+
+  @Test
   void factoryOfAStaticMethodTakesPart() throws SQLException {
     var application = new SpringApplication(Static.class, Defaults.class);
-    try (var context = application.run("--gavel.strict-pools=true",
-        "--spring.data.jpa.repositories.enabled=false")) {
+    try (var context = application.run("--spring.data.jpa.repositories.enabled=false")) {
       expectAtomic(context);
     }
   }

@@ -1,6 +1,5 @@
 package checks;
 
-import static checks.BootChecks.expectWarning;
 import static checks.BootChecks.template;
 import static checks.SpringChecks.expectAdvice;
 import static org.junit.jupiter.api.Assertions.assertEquals;
@@ -30,9 +29,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterEach;
-import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
-import org.slf4j.bridge.SLF4JBridgeHandler;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
@@ -49,13 +46,11 @@ final class RouterChecks extends Checks {
   private static final String INSERT = "INSERT INTO ledger VALUES (?)";
   private static final String STANDBY = System.getProperty("standby");
 
-  private final GavelJta jta = new GavelJta(Gavel.builder().plainCommit(true).build(),
+  private final GavelJta jta = new GavelJta(Gavel.connect(),
       Options.over().withTimeout(Duration.ofMinutes(2)));
-  private final ApplicationContextRunner lenient = new ApplicationContextRunner()
+  private final ApplicationContextRunner application = new ApplicationContextRunner()
       .withUserConfiguration(GavelAutoConfiguration.class, Pools.class)
-      .withPropertyValues("gavel.jta=true");
-  private final ApplicationContextRunner strict =
-      lenient.withPropertyValues("gavel.databases=");
+      .withPropertyValues("gavel.databases=");
 
   static class Pools {
     @Bean
@@ -78,16 +73,9 @@ final class RouterChecks extends Checks {
     return router.getConnection();
   }
 
-  /** Spring Boot installs the same bridge for the warnings of gavel-jta. */
-  @BeforeAll
-  static void bridgeLogging() {
-    SLF4JBridgeHandler.install();
-  }
-
   @AfterEach
   void clearThread() throws Exception {
     Shards.KEY.remove();
-    jta.setStrictPools(false);
     if (jta.getTransaction() != null) {
       jta.rollback();
     }
@@ -130,67 +118,42 @@ final class RouterChecks extends Checks {
     }
   }
 
-  /** Database B stands in for a logical replica, which also has its own identity. */
   @Test
-  void queryForAnotherDatabaseIsRefusedOnlyWithStrictPools() throws Exception {
+  void queryForAnotherDatabaseIsRefused() throws Exception {
     DataSource router = jta.dataSource("bank_a", new Shards(connect(A), connect(B)));
+    JdbcTemplate template = new JdbcTemplate(router);
     jta.begin();
     write(take(router, "a"), entry);
     Shards.KEY.set("b");
-    JdbcTemplate replica = new JdbcTemplate(router);
-    expectWarning("logical replica", () -> assertEquals(
-        1, replica.queryForList("SELECT 1 FROM ledger WHERE transfer = ?", entry).size()));
-    expectAdvice(CURE, () -> replica.execute("DELETE FROM conflict"));
+    expectAdvice(CURE, () -> template.execute("SELECT 1"));
+    expectAdvice(CURE, () -> template.execute("DELETE FROM conflict"));
     take(router, "a").createStatement().execute("DELETE FROM conflict WHERE false");
     jta.commit();
     assertEquals("a", where(entry));
 
     jta.begin(ExtendedOptions.of(Options.over().withReadOnly(true)));
     take(router, "a").createStatement().execute("SELECT 1");
-    take(router, "b").prepareCall("{call now()}").execute();
-    jta.setStrictPools(true);
-    expectAdvice(CURE, () -> replica.execute("SELECT 1"));
-  }
-
-  @Test
-  void clientChoosesWhetherPoolsAreStrict() throws Exception {
-    try (GavelJta current = new GavelJta(Gavel.connect());
-        GavelJta older = new GavelJta(Gavel.builder().build())) {
-      expectAdvice(CURE, () -> queryBothShards(current));
-      queryBothShards(older);
-      current.setStrictPools(false);
-      queryBothShards(current);
-    }
-  }
-
-  private void queryBothShards(GavelJta manager) throws Exception {
-    DataSource router = manager.dataSource("bank_a", new Shards(connect(A), connect(B)));
-    manager.begin();
-    try {
-      take(router, "a").createStatement().execute("SELECT 1");
-      take(router, "b").createStatement().execute("SELECT 1");
-    } finally {
-      manager.rollback();
-    }
+    Shards.KEY.set("b");
+    expectAdvice(CURE, () -> template.execute("SELECT 1"));
   }
 
   /** The role may not call pg_control_system at the subscriber. */
   @Test
-  void writeForALogicalReplicaRunsAtItsPublisher() throws Exception {
+  void logicalSubscriberIsAnotherDatabase() throws Exception {
     JdbcTemplate router = new JdbcTemplate(jta.dataSource("bank_a", new Shards(
         connect(System.getProperty("publisher")), connect(System.getProperty("subscriber")))));
     jta.begin();
     Shards.KEY.set("a");
     router.update("INSERT INTO copied DEFAULT VALUES");
     Shards.KEY.set("b");
-    expectWarning("logical replica", () -> router.update("INSERT INTO copied DEFAULT VALUES"));
-    expectAdvice(CURE, () -> router.update("INSERT INTO sharded DEFAULT VALUES"));
+    expectAdvice(CURE, () -> router.update("INSERT INTO copied DEFAULT VALUES"));
+    expectAdvice(CURE, () -> router.execute("SELECT 1 FROM copied"));
     Shards.KEY.set("a");
-    assertEquals(2, router.queryForList("SELECT 1 FROM copied").size());
+    assertEquals(1, router.queryForList("SELECT 1 FROM copied").size());
   }
 
   @Test
-  void routerWithoutUnwrapWarnsOrIsRefused() {
+  void routerWithoutUnwrapIsRefused() {
     DataSource opaque = new DriverManagerDataSource() {
       private final Map<String, DataSource> pools = Map.of("a", connect(A), "b", connect(B));
 
@@ -203,8 +166,7 @@ final class RouterChecks extends Checks {
     Consumer<ApplicationContext> use = context -> template(context).executeWithoutResult(status ->
         new JdbcTemplate(context.getBean(GavelJta.class).dataSource("bank_a", opaque))
             .execute("SELECT 1"));
-    lenient.run(context -> expectWarning("hides its choice", () -> use.accept(context)));
-    strict.run(context -> expectAdvice("hides its choice", () -> use.accept(context)));
+    application.run(context -> expectAdvice("hides its choice", () -> use.accept(context)));
   }
 
   @Test
@@ -220,7 +182,6 @@ final class RouterChecks extends Checks {
     }
     TwoFields pool = new TwoFields();
     DataSource source = jta.dataSource("bank_a", pool);
-    jta.setStrictPools(true);
     jta.begin();
     write(source.getConnection(), entry);
     jta.rollback();
@@ -282,7 +243,7 @@ final class RouterChecks extends Checks {
 
   @Test
   void wrappedPoolsNeedNoResourcesInTheSettings() {
-    strict.run(context -> {
+    application.run(context -> {
       var manager = context.getBean(GavelTransactionManager.class);
       for (String expected : List.of("", "ab")) {
         var status = manager.getTransaction(null);
@@ -312,17 +273,13 @@ final class RouterChecks extends Checks {
 
   @Test
   void templateCannotSwitchDatabases() {
-    lenient.run(context -> expectWarning("for each database", () -> switchTemplate(context)));
-    strict.run(context -> expectAdvice("for each database", () -> switchTemplate(context)));
+    application.run(context -> expectAdvice("for each database", () -> switchTemplate(context)));
   }
 
   @Test
-  void hiddenPoolWarnsOrIsRefusedBeforeItsWrite() throws SQLException {
+  void hiddenPoolIsRefusedBeforeItsWrite() throws SQLException {
     JdbcTemplate hidden = new JdbcTemplate(connect(B));
-    lenient.run(context -> expectWarning(
-        CURE, () -> template(context).execute(status -> hidden.update(INSERT, entry))));
-    assertEquals("b", where(entry));
-    strict.run(context -> {
+    application.run(context -> {
       TransactionTemplate outside = template(context);
       outside.setPropagationBehavior(TransactionDefinition.PROPAGATION_NOT_SUPPORTED);
       expectAdvice(CURE, () -> template(context).execute(status -> {
@@ -332,7 +289,7 @@ final class RouterChecks extends Checks {
     });
     assertEquals("b", where(entry));
     assertEquals("", where(entry + "refused"));
-    strict.withBean("audit", JdbcTemplate.class, () -> hidden)
+    application.withBean("audit", JdbcTemplate.class, () -> hidden)
         .withPropertyValues("gavel.independent=audit")
         .run(context -> template(context).execute(status -> hidden.update(INSERT, entry)));
     assertEquals("b", where(entry));

@@ -1,5 +1,6 @@
 package checks;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -19,6 +20,8 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.nio.charset.StandardCharsets;
+import java.sql.Connection;
+import java.sql.DriverManager;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
@@ -80,7 +83,7 @@ final class RuntimeChecks extends Checks {
   @Test
   void closedManagerFinishesItsTransaction() throws Throwable {
     expectThreadsToEnd(() -> {
-      GavelJta jta = new GavelJta(Gavel.builder().build());
+      GavelJta jta = new GavelJta(Gavel.connect());
       jta.begin();
       write(jta.dataSource("bank_a", new DriverManagerDataSource(A)).getConnection(), entry);
       jta.close();
@@ -113,8 +116,8 @@ final class RuntimeChecks extends Checks {
   @Test
   void errorsAreNotTakenForDisconnects() throws IOException {
     try (ServerSocket server = startCuttingServer();
-        Gavel gavel = Gavel.builder().address("http://127.0.0.1:" + server.getLocalPort())
-            .plainCommit(true).patience(Duration.ofMillis(1)).build()) {
+        Gavel gavel = Gavel.configure().address("http://127.0.0.1:" + server.getLocalPort())
+            .patience(Duration.ofMillis(1)).build()) {
       DataSource cut = new DriverManagerDataSource(
           "jdbc:postgresql://127.0.0.1:" + server.getLocalPort() + "/bank?sslmode=disable");
       expectServerError(AbortedException.class,
@@ -133,8 +136,8 @@ final class RuntimeChecks extends Checks {
     String wrong = "http://" + System.getenv("GRPC").split(",")[0];
     String[] all = (wrong + "," + System.getenv("GAVEL_URL")).split(",");
     Options both = Options.over("bank_a", "bank_b");
-    try (Gavel refused = Gavel.builder().address(wrong).build();
-        Gavel served = Gavel.builder().address(all).build()) {
+    try (Gavel refused = Gavel.configure().address(wrong).build();
+        Gavel served = Gavel.configure().address(all).build()) {
       var error = assertThrows(RefusedException.class, () -> refused.begin(both));
       assertFalse(error.isRetryable(), error.toString());
       assertTrue(error.getMessage().contains("HTTP address"), error.toString());
@@ -150,7 +153,7 @@ final class RuntimeChecks extends Checks {
     log.setLevel(Level.FINE);
     log.setFilter(line -> !lines.add(line.getMessage().replaceAll("_ms=\\d+$", "_ms=N")));
     new BootChecks().runner.withBean(MeterRegistry.class, () -> registry)
-        .withPropertyValues("gavel.plain-commit=true").run(context -> {
+        .run(context -> {
           context.getBean(Gavel.class).addOutcomeListener((outcome, duration) -> {
             throw new IllegalStateException("this error must not reach the caller");
           });
@@ -181,17 +184,20 @@ final class RuntimeChecks extends Checks {
     for (String sql : List.of("SELECT 1/0", "ROLLBACK")) {
       assertThrows(RuntimeException.class, () -> template.execute(status -> bank.update(sql)));
     }
-    assertThrows(HeuristicCompletionException.class, () -> template.execute(status ->
-        new JdbcTemplate(new DriverManagerDataSource(A)).queryForList(
-            "SELECT pg_terminate_backend(?, 60000)",
-            bank.queryForObject("SELECT pg_backend_pid()", Integer.class))));
+    try (Connection other = DriverManager.getConnection(A)) {
+      Statement killer = other.createStatement();
+      assertThrows(HeuristicCompletionException.class, () -> template.execute(status -> {
+        int session = bank.queryForObject("SELECT pg_backend_pid()", Integer.class);
+        return assertDoesNotThrow(
+            () -> killer.execute("SELECT pg_terminate_backend(" + session + ", 60000)"));
+      }));
+    }
     return id;
   }
 
   @Test
   void metadataHasEverySetting() throws IOException {
-    Set<String> wanted =
-        new TreeSet<>(Set.of("gavel.databases", "gavel.strict-pools", "gavel.native-mysql"));
+    Set<String> wanted = new TreeSet<>(Set.of("gavel.databases"));
     for (var setting : GavelProperties.class.getRecordComponents()) {
       wanted.add("gavel." + DataObjectPropertyName.toDashedForm(setting.getName()));
     }

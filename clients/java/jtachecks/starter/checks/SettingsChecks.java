@@ -23,21 +23,18 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.test.util.ReflectionTestUtils;
 
-/** Each setting under gavel.databases, and under gavel.resources. */
+/** Each setting of the starter. */
 final class SettingsChecks extends Checks {
-  private static final List<String> PREFIXES = List.of("gavel.databases", "gavel.resources");
-  private static final List<String> SWITCHES =
-      List.of("jta", "strict-pools", "plain-commit", "native-mysql");
-
+  private static final String PREFIX = "gavel.databases";
   private static final ApplicationContextRunner EMPTY =
       new ApplicationContextRunner().withUserConfiguration(GavelAutoConfiguration.class);
 
   /** Declares bank_a. A setting with a leading dot belongs to the prefix. */
-  private static ApplicationContextRunner configure(String prefix, String... settings) {
+  private static ApplicationContextRunner configure(String... settings) {
     return EMPTY
-        .withPropertyValues(prefix + ".bank_a.url=" + A, prefix + ".bank_a.hikari.minimum-idle=0")
+        .withPropertyValues(PREFIX + ".bank_a.url=" + A, PREFIX + ".bank_a.hikari.minimum-idle=0")
         .withPropertyValues(Stream.of(settings)
-            .map(setting -> setting.startsWith(".") ? prefix + setting : setting)
+            .map(setting -> setting.startsWith(".") ? PREFIX + setting : setting)
             .toArray(String[]::new));
   }
 
@@ -45,29 +42,32 @@ final class SettingsChecks extends Checks {
     return ReflectionTestUtils.getField(context.getBean(Gavel.class), field);
   }
 
-  private static List<String> listSwitches(ApplicationContext context) {
-    List<Object> values = List.of(context.containsBean("gavelHealthIndicator"),
-        ReflectionTestUtils.getField(context.getBean(GavelJta.class), "strictPools"),
-        readClient(context, "plainCommit"), readClient(context, "nativeMysql"));
-    return SWITCHES.stream().filter(name -> (Boolean) values.get(SWITCHES.indexOf(name))).toList();
+  @Test
+  void plainCommitAndHealthAreOnByDefault() {
+    configure().run(context -> {
+      assertEquals(true, readClient(context, "plainCommit"));
+      assertTrue(context.containsBean("gavelHealthIndicator"));
+    });
+    configure("gavel.plain-commit=false")
+        .run(context -> assertEquals(false, readClient(context, "plainCommit")));
   }
 
   @Test
-  void prefixChoosesTheDefaults() {
-    configure("gavel.databases").run(context -> assertEquals(SWITCHES, listSwitches(context)));
-    configure("gavel.resources").run(context -> assertEquals(List.of(), listSwitches(context)));
-    EMPTY.withPropertyValues("gavel.jta=true")
-        .run(context -> assertEquals(List.of("jta"), listSwitches(context)));
-  }
-
-  @Test
-  void explicitSwitchOverrides() {
-    for (String name : SWITCHES) {
-      configure("gavel.resources", "gavel." + name + "=true")
-          .run(context -> assertEquals(List.of(name), listSwitches(context)));
-      configure("gavel.databases", "gavel." + name + "=false").run(context -> assertEquals(
-          SWITCHES.stream().filter(other -> !other.equals(name)).toList(), listSwitches(context)));
-    }
+  void removedSettingNamesItsSuccessor() {
+    Map.of("gavel.resources.bank_b.url", "move its entries to gavel.databases",
+        "gavel.jta", "JTA mode", "gavel.strict-pools", "GavelJta.dataSource",
+        "gavel.native-mysql", "gavel.plain-commit").forEach((key, advice) -> {
+          BootChecks.expectRefusal(EMPTY.withPropertyValues(key + "=true"), advice);
+          BootChecks.expectRefusal(configure(key + "=false"), advice);
+          for (String dash : List.of("", "_")) {
+            String variable = key.toUpperCase(Locale.ROOT).replace('.', '_').replace("-", dash);
+            var variables =
+                new SystemEnvironmentPropertySource("systemEnvironment", Map.of(variable, "false"));
+            BootChecks.expectRefusal(configure().withInitializer(
+                context -> context.getEnvironment().getPropertySources().addFirst(variables)),
+                advice);
+          }
+        });
   }
 
   @Test
@@ -76,7 +76,7 @@ final class SettingsChecks extends Checks {
         .load("yaml", new ByteArrayResource("gavel:\n  databases: []".getBytes())).get(0);
     ApplicationContextRunner application = EMPTY
         .withInitializer(context -> context.getEnvironment().getPropertySources().addLast(yaml));
-    application.run(context -> assertEquals(SWITCHES, listSwitches(context)));
+    application.run(context -> assertTrue(context.containsBean("transactionManager")));
     application.withPropertyValues("gavel.databases.bank_a.url=" + A)
         .run(context -> assertTrue(context.containsBean("bank_a")));
     BootChecks.expectRefusal(EMPTY, "set it to []");
@@ -84,80 +84,70 @@ final class SettingsChecks extends Checks {
 
   @Test
   void poolHasItsSettings() {
-    for (String prefix : PREFIXES) {
-      configure(prefix, ".bank_a.primary=true", ".bank_a.hikari.schema=" + System.getenv("SCHEMA"),
-          ".unused.url=" + B, ".unused.username=clerk", ".unused.password=secret",
-          ".bank_b.data-source=own", "gavel.independent=audit")
-          .withBean("own", DataSource.class, () -> new DriverManagerDataSource(B))
-          .withBean("audit", DataSource.class, () -> new DriverManagerDataSource(A))
+    configure(".bank_a.primary=true", ".bank_a.hikari.schema=" + System.getenv("SCHEMA"),
+        ".unused.url=" + B, ".unused.username=clerk", ".unused.password=secret",
+        ".bank_b.data-source=own", "gavel.independent=audit")
+        .withBean("own", DataSource.class, () -> new DriverManagerDataSource(B))
+        .withBean("audit", DataSource.class, () -> new DriverManagerDataSource(A))
+        .run(context -> {
+          var unused = context.getBean("unused", HikariDataSource.class);
+          assertEquals("clerk secret", unused.getUsername() + " " + unused.getPassword());
+          BootChecks.template(context).executeWithoutResult(status -> {
+            assertEquals(System.getenv("SCHEMA"),
+                new JdbcTemplate(context.getBean(DataSource.class))
+                    .queryForObject("SELECT current_schema()", String.class));
+            for (String bean : List.of("own", "audit")) {
+              new JdbcTemplate(context.getBean(bean, DataSource.class))
+                  .update("INSERT INTO ledger VALUES (?)", entry);
+            }
+            status.setRollbackOnly();
+          });
+          assertEquals("a", where(entry));
+        });
+  }
+
+  @Test
+  void variableOverridesTheSamePool() {
+    for (String name : List.of("BANKA", "BANK_A")) {
+      String variable = PREFIX.toUpperCase(Locale.ROOT).replace('.', '_') + "_" + name;
+      var variables = new SystemEnvironmentPropertySource("systemEnvironment",
+          Map.of(variable + "_PASSWORD", "secret", variable + "_HIKARI_SCHEMA", "shop"));
+      configure(".bank_a.primary=true", ".bank_a.password=old")
+          .withInitializer(
+              context -> context.getEnvironment().getPropertySources().addFirst(variables))
           .run(context -> {
-            var unused = context.getBean("unused", HikariDataSource.class);
-            assertEquals("clerk secret", unused.getUsername() + " " + unused.getPassword());
-            BootChecks.template(context).executeWithoutResult(status -> {
-              assertEquals(System.getenv("SCHEMA"),
-                  new JdbcTemplate(context.getBean(DataSource.class))
-                      .queryForObject("SELECT current_schema()", String.class));
-              for (String bean : List.of("own", "audit")) {
-                new JdbcTemplate(context.getBean(bean, DataSource.class))
-                    .update("INSERT INTO ledger VALUES (?)", entry);
-              }
-              status.setRollbackOnly();
-            });
-            assertEquals("a", where(entry));
+            assertEquals(
+                List.of("bank_a"), List.of(context.getBeanNamesForType(DataSource.class)));
+            var pool = context.getBean(HikariDataSource.class);
+            assertEquals("secret shop", pool.getPassword() + " " + pool.getSchema());
           });
     }
   }
 
   @Test
-  void variableOverridesTheSamePool() {
-    for (String prefix : PREFIXES) {
-      for (String name : List.of("BANKA", "BANK_A")) {
-        String variable = prefix.toUpperCase(Locale.ROOT).replace('.', '_') + "_" + name;
-        var variables = new SystemEnvironmentPropertySource("systemEnvironment",
-            Map.of(variable + "_PASSWORD", "secret", variable + "_HIKARI_SCHEMA", "shop"));
-        configure(prefix, ".bank_a.primary=true", ".bank_a.password=old")
-            .withInitializer(
-                context -> context.getEnvironment().getPropertySources().addFirst(variables))
-            .run(context -> {
-              assertEquals(
-                  List.of("bank_a"), List.of(context.getBeanNamesForType(DataSource.class)));
-              var pool = context.getBean(HikariDataSource.class);
-              assertEquals("secret shop", pool.getPassword() + " " + pool.getSchema());
-            });
-      }
-    }
-  }
-
-  @Test
   void clientHasItsSettings() {
-    for (String prefix : PREFIXES) {
-      configure(prefix, "gavel.connect-timeout=7s", "gavel.patience=8s", "gavel.test-mode=true",
-          "gavel.global-isolation=strict").run(context -> assertEquals("[PT7S, PT8S, true, STRICT]",
-              Stream.of("connectTimeout", "patience", "testMode", "globalIsolation")
-                  .map(field -> readClient(context, field)).toList().toString()));
-      configure(prefix, "gavel.enabled=false")
-          .run(context -> assertFalse(context.containsBean("bank_a")));
-      for (boolean isOn : List.of(true, false)) {
-        configure(prefix, "management.health.gavel.enabled=" + isOn)
-            .run(context -> assertEquals(isOn, context.containsBean("gavelHealthIndicator")));
-      }
+    configure("gavel.connect-timeout=7s", "gavel.patience=8s", "gavel.test-mode=true",
+        "gavel.global-isolation=strict").run(context -> assertEquals("[PT7S, PT8S, true, STRICT]",
+            Stream.of("connectTimeout", "patience", "testMode", "globalIsolation")
+                .map(field -> readClient(context, field)).toList().toString()));
+    configure("gavel.enabled=false")
+        .run(context -> assertFalse(context.containsBean("bank_a")));
+    for (boolean isOn : List.of(true, false)) {
+      configure("management.health.gavel.enabled=" + isOn)
+          .run(context -> assertEquals(isOn, context.containsBean("gavelHealthIndicator")));
     }
   }
 
   @Test
   void wrongSettingStopsTheStart() {
-    for (String prefix : PREFIXES) {
-      Map.of("gavel.address=no-scheme", "HOST:PORT", "gavel.tls=no-directory", "no-directory",
-          "gavel.token=two\nlines", "token", "gavel.token-file=no-file", "no-file",
-          "gavel.adress=x", "left unbound", ".bank_a.usrname=x", "left unbound",
-          ".b.username=x", prefix + ".b must have either",
-          "gavel.independent=bank_a", "only once in " + prefix).forEach(
-              (setting, advice) -> BootChecks.expectRefusal(configure(prefix, setting), advice));
-      BootChecks.expectRefusal(
-          configure(prefix, ".bank_a.primary=true", "spring.datasource.url=" + B),
-          prefix + ".bank_a.primary would replace");
-    }
+    Map.of("gavel.address=no-scheme", "HOST:PORT", "gavel.tls=no-directory", "no-directory",
+        "gavel.token=two\nlines", "token", "gavel.token-file=no-file", "no-file",
+        "gavel.adress=x", "left unbound", ".bank_a.usrname=x", "left unbound",
+        ".b.username=x", PREFIX + ".b must have either",
+        "gavel.independent=bank_a", "only once in " + PREFIX).forEach(
+            (setting, advice) -> BootChecks.expectRefusal(configure(setting), advice));
     BootChecks.expectRefusal(
-        configure("gavel.databases", "gavel.resources.bank_b.url=" + B), "are both set");
+        configure(".bank_a.primary=true", "spring.datasource.url=" + B),
+        PREFIX + ".bank_a.primary would replace");
   }
 }

@@ -24,8 +24,8 @@ abstract class ShopChecks extends Checks {
   final EntityManager shared;
   final TransactionTemplate template;
 
-  ShopChecks(boolean jta) {
-    context = SpringApplication.run(Shop.class, "--gavel.jta=" + jta,
+  ShopChecks() {
+    context = SpringApplication.run(Shop.class,
         // An update would skip a sequence that exists in another schema.
         "--spring.jpa.hibernate.ddl-auto=create",
         "--spring.jpa.properties.hibernate.default_schema=${SCHEMA}",

@@ -55,7 +55,7 @@ final class SnapshotChecks extends Checks {
       proxy.start();
       proxies.add(proxy);
     }
-    return Gavel.builder().address(proxies.stream()
+    return Gavel.configure().address(proxies.stream()
         .map(proxy -> "http://127.0.0.1:" + proxy.getAddress().getPort())
         .toArray(String[]::new)).build();
   }
@@ -91,12 +91,6 @@ final class SnapshotChecks extends Checks {
     read(gavel, WRITER.withBase(WRITER.base().withReadOnly(true)));
     assertEquals(List.of("SNAPSHOT_LEVEL_REPEATABLE_READ", "SNAPSHOT_LEVEL_STRICT",
         "SNAPSHOT_LEVEL_SERIALIZABLE", "SNAPSHOT_LEVEL_SERIALIZABLE_READ_ONLY"), levels);
-  }
-
-  @Test
-  void oldCoordinatorIsRefused() throws IOException {
-    Gavel gavel = connect(body -> body.replace("\"validates\"", "\"unknown\""));
-    expectAdvice("too old", () -> read(gavel, WRITER));
   }
 
   @Test

@@ -10,8 +10,6 @@ import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.context.annotation.Bean;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
-import org.springframework.jdbc.support.JdbcTransactionManager;
-import org.springframework.transaction.PlatformTransactionManager;
 
 /** JdbcTemplate, without JPA. */
 public final class TemplateLibrary extends SpringLibrary {
@@ -43,10 +41,5 @@ public final class TemplateLibrary extends SpringLibrary {
   @Override
   protected void misuse(String variant) {
     new JdbcTemplate(context.getBean("archive", DataSource.class)).execute("SELECT 1");
-  }
-
-  @Override
-  protected PlatformTransactionManager localManager(String at) {
-    return new JdbcTransactionManager(banks.get(at));
   }
 }

@@ -23,13 +23,11 @@ import org.springframework.context.annotation.Import;
 import org.springframework.data.jpa.repository.config.EnableJpaRepositories;
 import org.springframework.data.repository.CrudRepository;
 import org.springframework.orm.jpa.EntityManagerFactoryUtils;
-import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.orm.jpa.JpaVendorAdapter;
 import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
-import org.springframework.transaction.PlatformTransactionManager;
 
 /** Spring Data JPA. Boot makes the factory for bank_a, and the application that for bank_b. */
-public class JpaLibrary extends SpringLibrary {
+public final class JpaLibrary extends SpringLibrary {
   @EnableAutoConfiguration
   @EnableJpaRepositories(basePackageClasses = AccountsA.class)
   @Import(SecondBank.class)
@@ -81,22 +79,6 @@ public class JpaLibrary extends SpringLibrary {
       work().sql("bank_a", "SELECT 1");
       context.getBean(Gavel.class).transaction(Options.over(), tx -> null);
     }
-  }
-
-  @Override
-  protected PlatformTransactionManager localManager(String at) {
-    return new JpaTransactionManager(factory(at));
-  }
-
-  @Override
-  public void local(String at, Body body) {
-    // A repository would use gavel's manager.
-    super.local(at, ignored -> body.run(new JpaWork(this::current) {
-      @Override
-      public void add(String bank, String account, int amount) {
-        current(bank).find(Account.class, account).bal += amount;
-      }
-    }));
   }
 
   private class JpaWork extends StarterWork {

@@ -46,7 +46,6 @@ final class Enlistment {
   private final Map<String, Map<String, ?>> prepared = new LinkedHashMap<>();
   private final Map<String, String> marks = new LinkedHashMap<>();
   private volatile String id;
-  private boolean validatesMarks = true;
   private boolean mustAsk;
   private boolean hasWork;
   /** It is set if the commit should ask for the next transaction. */
@@ -81,11 +80,6 @@ final class Enlistment {
   /** Reports whether another service has begun the transaction. */
   boolean isPart() {
     return part != null;
-  }
-
-  /** Reports whether the coordinator obeys the marks of votes. An older one would ignore them. */
-  boolean validatesMarks() {
-    return validatesMarks;
   }
 
   Slot slot(String resource) throws GavelException {
@@ -134,7 +128,6 @@ final class Enlistment {
     answer.list("branches").stream().map(branch -> Slot.of(branch, readOnly))
         .forEach(s -> slots.put(s.resource(), noteGrant(s)));
     mustAsk |= answer.flag("ask");
-    validatesMarks &= answer.flag("validates");
   }
 
   /** Returns the slot of a branch that may stay alone. It is local without a coordinator. */

@@ -8,7 +8,7 @@ import java.util.concurrent.ThreadLocalRandom;
  * @param name is the prepared name
  * @param owner is the role that must own the prepared branch, or ""
  * @param finisher is the coordinator's role, or ""
- * @param identity is the identity of the registered database. Older coordinators leave it empty.
+ * @param identity is the identity of the registered database. It is empty in a local slot.
  * @param readOnly means that the branch is not prepared
  * @param mayStayAttached means that the client may finish the prepared branch on its connection
  * @param mayDelegate means that the coordinator can grant the branch the commit

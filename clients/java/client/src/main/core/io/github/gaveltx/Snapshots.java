@@ -17,7 +17,6 @@ final class Snapshots {
       LEVELS + "cannot span services: make the call outside the transaction, or use read committed";
   static final String NO_MYSQL =
       LEVELS + "needs PostgreSQL: use read committed with MySQL and MariaDB";
-  static final String TOO_OLD = "the coordinator is too old for this global isolation: update it";
 
   /** A report usually has no retries. */
   private static final int READER_ATTEMPTS = 3;
@@ -88,9 +87,6 @@ final class Snapshots {
 
   /** Returns the ExportedSnapshot of a branch. The first call opens all snapshots. */
   Json fetch(Slot slot) throws SQLException {
-    if (needsMarks() && !enlistment.validatesMarks()) {
-      throw new RefusedException(TOO_OLD);
-    }
     if (needsMarks() && slot.readOnly()) {
       throw new RefusedException("resource " + slot.resource() + " is read-only, so its reads "
           + "cannot be validated: use a writable resource, or a read-only transaction");
@@ -110,9 +106,7 @@ final class Snapshots {
       exported = answer.list("snapshots");
     } catch (CallFailure failure) {
       if (!failure.isLag()) {
-        throw failure.isUnimplemented() && failure.reason().isEmpty()
-            ? new RefusedException(TOO_OLD).causedBy(failure)
-            : Outcomes.of(failure);
+        throw Outcomes.of(failure);
       }
       if (!canRetry) {
         throw Outcomes.aborted(enlistment.id(), failure.getMessage(), failure.reason(), "40001");

@@ -7,9 +7,8 @@ import java.util.stream.Stream;
 import javax.sql.DataSource;
 
 /**
- * Creates the branches of one transaction, and decides when it needs two phases. That depends on
- * the product of the first database, which only its connection shows. The transaction serializes
- * the calls.
+ * Creates the branches of one transaction, and decides when it needs two phases. The transaction
+ * serializes the calls.
  */
 final class BranchFactory {
   private final Gavel gavel;
@@ -25,7 +24,7 @@ final class BranchFactory {
     this.gavel = gavel;
     this.transaction = transaction;
     this.enlistment = enlistment;
-    this.isPlain = gavel.testMode || mayStayAlone && (gavel.plainCommit || gavel.nativeMysql);
+    this.isPlain = gavel.testMode || mayStayAlone && gavel.plainCommit;
   }
 
   /** Reports whether one phase is enough so far. Outside tests there is at most one branch then. */
@@ -155,12 +154,7 @@ final class BranchFactory {
   private Branch newBranch(String resource, Object source, Connection connection)
       throws SQLException {
     String product = connection.getMetaData().getDatabaseProductName();
-    boolean isMysql = MysqlBranch.supports(product);
-    if (!gavel.testMode && !(isMysql ? gavel.nativeMysql : gavel.plainCommit)) {
-      isPlain = false;
-      transaction.startTimeout();
-    }
-    if (!isMysql) {
+    if (!MysqlBranch.supports(product)) {
       Slot slot = assignSlot(resource);
       return gavel.testMode && !"PostgreSQL".equalsIgnoreCase(product)
           ? new TestBranch(transaction, gavel.background, slot, source, connection)
@@ -193,7 +187,7 @@ final class BranchFactory {
   }
 
   private boolean canAvoidXa(Slot slot, MysqlSession session) {
-    if (!gavel.nativeMysql || gavel.testMode || delegate != null || enlistment.isPart()) {
+    if (gavel.testMode || delegate != null || enlistment.isPart()) {
       return false;
     }
     if (transaction.options.readOnly()) {

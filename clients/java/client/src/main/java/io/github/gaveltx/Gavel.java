@@ -54,13 +54,11 @@ public final class Gavel implements AutoCloseable {
   /** The resources that use XA because the coordinator could not grant them the commit. */
   final Set<String> withoutGrant = ConcurrentHashMap.newKeySet();
   final boolean plainCommit;
-  final boolean nativeMysql;
   final boolean testMode;
   final Duration connectTimeout;
   final Duration patience;
   final GlobalLevel globalIsolation;
 
-  private final boolean strictPools;
   private final TestKeys testKeys = new TestKeys();
   private final ThreadLocal<List<Lock>> locks = ThreadLocal.withInitial(List::of);
   /**
@@ -76,8 +74,6 @@ public final class Gavel implements AutoCloseable {
     this.prefetcher = new Prefetcher(coordinators, background);
     this.reporter = new FailureReporter(coordinators, background);
     this.plainCommit = builder.plainCommit;
-    this.nativeMysql = builder.nativeMysql;
-    this.strictPools = builder.strictPools;
     this.testMode = builder.testMode;
     this.connectTimeout = builder.connectTimeout;
     this.patience = builder.patience;
@@ -99,20 +95,7 @@ public final class Gavel implements AutoCloseable {
 
   /** Returns a builder that starts with the settings of {@link #connect}. */
   public static Builder configure() {
-    return new Builder(true).plainCommit(true).nativeMysql(true);
-  }
-
-  /**
-   * Returns a builder without plain commit, native MySQL and strict pools. New programs use {@link
-   * #configure} instead.
-   */
-  public static Builder builder() {
-    return new Builder(false);
-  }
-
-  /** Reports whether a JTA manager of this client has strict pools by default. */
-  public boolean hasStrictPools() {
-    return strictPools;
+    return new Builder();
   }
 
   /**
@@ -415,22 +398,19 @@ public final class Gavel implements AutoCloseable {
 
   /** The settings of a client. */
   public static final class Builder {
-    private final boolean strictPools;
     private List<String> urls =
         List.of(readVariable("GAVEL_URL", "http://127.0.0.1:7441").split(","));
     private Path directory;
     private SSLContext context;
     private String token = readVariable("GAVEL_TOKEN", null);
     private Supplier<String> tokenSupplier;
-    private boolean plainCommit;
-    private boolean nativeMysql;
+    private boolean plainCommit = true;
     private boolean testMode;
     private Duration connectTimeout = Duration.ofSeconds(10);
     private Duration patience = Duration.ofSeconds(60);
     private GlobalLevel globalIsolation = GlobalLevel.NONE;
 
-    private Builder(boolean strictPools) {
-      this.strictPools = strictPools;
+    private Builder() {
       String tls = readVariable("GAVEL_TLS", null);
       directory = tls == null ? null : Path.of(tls);
     }
@@ -490,23 +470,11 @@ public final class Gavel implements AutoCloseable {
      * Commits a transaction that uses one database with a plain COMMIT, without PREPARE and without
      * the coordinator. Such a transaction has no id, a lost answer leaves its outcome unknown, and
      * it makes strict readers retry. Transactions under a named lock or global isolation still use
-     * the coordinator. Defaults to true, except with {@link Gavel#builder}.
+     * the coordinator. MariaDB with XA and a binary log takes two phases if a coordinator is
+     * reachable. Defaults to true.
      */
     public Builder plainCommit(boolean plainCommit) {
       this.plainCommit = plainCommit;
-      return this;
-    }
-
-    /**
-     * Makes MySQL and MariaDB behave as they do without gavel. A failed statement undoes only
-     * itself, unless the server has rolled the transaction back. A transaction that uses one such
-     * database commits in one phase, also while no coordinator is reachable. It has no id, and a
-     * lost answer leaves its outcome unknown. MariaDB with a binary log still takes two phases if a
-     * coordinator is reachable. A database that has opted in with {@code gavel init markers} needs
-     * no XA, neither alone nor together with PostgreSQL. It has the default of plain commit.
-     */
-    public Builder nativeMysql(boolean nativeMysql) {
-      this.nativeMysql = nativeMysql;
       return this;
     }
 

@@ -76,7 +76,7 @@ public final class Request {
     if (options.isolation() != Options.Isolation.DEFAULT) {
       fields.put("isolation", "ISOLATION_" + options.isolation());
     }
-    if (group) { // An older coordinator rejects the field.
+    if (group) {
       fields.put("group", true);
     }
     return fields;

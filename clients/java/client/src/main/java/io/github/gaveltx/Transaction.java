@@ -86,7 +86,7 @@ public final class Transaction implements AutoCloseable {
         && locks.isEmpty() && snapshots.level == GlobalLevel.NONE
         && part == null && idempotencyKey == null && !Attempt.needsCoordinator();
     this.factory = new BranchFactory(gavel, this, enlistment, mayStayAlone && !options.readOnly());
-    if (!extended.isTimeoutDeferred || !mayStayAlone || !factory.isPlain() && !options.readOnly()) {
+    if (!extended.isTimeoutDeferred || !mayStayAlone || !gavel.plainCommit && !isTest) {
       deadline.start();
     }
     if (part != null) {

@@ -202,8 +202,8 @@ final class DelegateBranch extends OrdinaryBranch {
     if (!enlisted.mayDelegate() && !slot.readOnly()) {
       withoutGrant.add(slot.resource());
       throw new SQLException("the transaction began without XA, but the coordinator cannot grant "
-          + "this resource the commit (the coordinator or sidecar is too old, or it runs with "
-          + "--classic): retry the transaction, which then uses XA", RETRYABLE);
+          + "this resource the commit (it may run with --classic): retry the transaction, which "
+          + "then uses XA", RETRYABLE);
     }
     runExclusively(false, () -> {
       slot = enlisted;

@@ -18,9 +18,8 @@ import java.util.regex.Pattern;
  * A branch at MySQL or MariaDB. This class handles the program's statements, the connection, the
  * user lock and the branch's row. A subclass begins and ends the server's transaction.
  *
- * <p>The server commits after a failed statement, so this class records the failure. Until a
- * rollback to a savepoint, it rejects further statements. Every savepoint therefore precedes the
- * failure. With nativeMysql, it records only a failure that may have ended the transaction.
+ * <p>A failed statement usually undoes only itself. If a failure may have ended the transaction,
+ * this class records it and rejects further statements, which the server would commit.
  *
  * <p>The connection is reused only if its session is proven clean. Otherwise it is aborted, which
  * rolls back an open branch and detaches a prepared branch.
@@ -40,7 +39,6 @@ abstract class MysqlBranch extends Branch {
 
   final MysqlSession session;
   final Failover failover;
-  final boolean isNative;
   final BulkInserts bulk;
   volatile SQLException firstError;
   /** The session has no transaction, user lock or setting of this branch. */
@@ -88,7 +86,6 @@ abstract class MysqlBranch extends Branch {
     this.bulk = new BulkInserts(session);
     this.failover = new Failover(wrapped);
     this.replayGuard = failover.replaysTransactions() ? new ReplayGuard(session) : null;
-    this.isNative = gavel.nativeMysql;
     this.poolStalls = gavel.poolStalls;
   }
 
@@ -265,13 +262,8 @@ abstract class MysqlBranch extends Branch {
       admitText(text);
       texts.add(text);
     }
-    SQLException earlier = firstError;
-    if (earlier != null && isFatal(earlier)) {
-      throw failBy(earlier);
-    }
-    if (earlier != null && (texts.isEmpty() || !texts.get(0).isRollbackToSavepoint())) {
-      throw new SQLException("an earlier statement at " + slot.resource() + " has failed: roll "
-          + "back to a savepoint, or end the transaction", "25P02", earlier);
+    if (firstError != null) {
+      throw failBy(firstError);
     }
     try {
       bulk.override(texts);
@@ -279,14 +271,8 @@ abstract class MysqlBranch extends Branch {
       if (isMariaDb()) {
         bulk.guard(texts);
       }
-      T result = call.run();
-      firstError = null;
-      return result;
+      return call.run();
     } catch (SQLException e) {
-      if (earlier != null) {
-        failBy(earlier); // A deadlock leaves no savepoints, and must stay retryable.
-        throw e;
-      }
       throw recordFailure(explainStatement(e));
     }
   }
@@ -367,7 +353,7 @@ abstract class MysqlBranch extends Branch {
   /** Precedes each statement of the program, so a later check can see what a procedure has run. */
   void watchProcedures(List<MysqlText> texts) throws SQLException {
     // The count would change an argument such as ROW_COUNT().
-    if (isNative && boundariesBeforeCall == null && texts.stream().anyMatch(MysqlText::mayCall)
+    if (boundariesBeforeCall == null && texts.stream().anyMatch(MysqlText::mayCall)
         && texts.stream().noneMatch(MysqlText::mayReadLastResult)) {
       boundariesBeforeCall = session.readCounters(MysqlSql.COUNT_ENDS);
     }
@@ -376,11 +362,6 @@ abstract class MysqlBranch extends Branch {
   /** Reports whether the transaction can continue after the error of a statement. */
   boolean hasSurvived(SQLException error) {
     return session.hasSurvived(error);
-  }
-
-  /** No savepoint survives a lost session, so the client does not ask the driver's new session. */
-  private boolean isFatal(SQLException recorded) {
-    return isNative || MysqlErrors.isDisconnect(recorded);
   }
 
   private SQLException explainStatement(SQLException error) {
@@ -413,7 +394,7 @@ abstract class MysqlBranch extends Branch {
   }
 
   private SQLException recordFailure(SQLException error) {
-    if (!isNative || !hasSurvived(error) || mayHaveReplayed(error)) {
+    if (!hasSurvived(error) || mayHaveReplayed(error)) {
       firstError = error;
       transaction.recordError(this, error);
     } else if (undoError == null) {

@@ -293,10 +293,6 @@ final class MysqlSession {
     return tryRun(sql, MysqlSql.UNKNOWN_SAVEPOINT);
   }
 
-  boolean hasCreatedTemporaryTable() throws SQLException {
-    return !query("SHOW SESSION STATUS LIKE 'Com_create_temporary_table'").contains("0");
-  }
-
   /** Runs one statement, and returns its first row if it has one. */
   List<String> query(String sql) throws SQLException {
     try (Statement statement = createStatement()) {

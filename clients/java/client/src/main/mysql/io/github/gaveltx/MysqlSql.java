@@ -178,10 +178,6 @@ final class MysqlSql {
   static final String CONDITIONAL =
       "(?:BEGIN\\s+(?:NOT\\s+ATOMIC\\s+)?)?(?:IF|CASE|WHILE|FOR)\\b";
 
-  /** Rolls back to a savepoint. */
-  static final String ROLLBACK_TO =
-      "ROLLBACK\\s+(?:WORK\\s+)?TO\\b";
-
   /** Matches a statement that may read or change the setting. */
   static final String SETS_CHECKS =
       "\\s*(?:SET|IF|ELSE|ELSEIF|CASE|WHEN|WHILE|FOR|LOOP|REPEAT)\\b.*\\bunique_checks\\b";

@@ -10,7 +10,6 @@ import java.util.regex.Pattern;
 final class MysqlText {
   private static final Pattern PREFIX = compile(MysqlSql.PREFIX);
   private static final Pattern CONDITIONAL = compile(MysqlSql.CONDITIONAL);
-  private static final Pattern ROLLBACK_TO = compile(MysqlSql.ROLLBACK_TO);
   private static final List<Map.Entry<Integer, Pattern>> RULES = MysqlSql.RULES.stream()
       .map(rule -> Map.entry(rule.getKey(), compile(rule.getValue()))).toList();
   private static final Pattern SKIPPED_BY_MARIADB = Pattern.compile(MysqlSql.SKIPPED_BY_MARIADB);
@@ -72,10 +71,6 @@ final class MysqlText {
   private static String trimPrefix(String statement) {
     Matcher prefix = PREFIX.matcher(statement);
     return prefix.lookingAt() ? statement.substring(prefix.end()) : statement;
-  }
-
-  boolean isRollbackToSavepoint() {
-    return startsWith(ROLLBACK_TO);
   }
 
   /** Reports whether the text may run a handler for errors. */

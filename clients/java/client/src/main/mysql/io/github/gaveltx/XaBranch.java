@@ -52,7 +52,7 @@ final class XaBranch extends MysqlBranch {
    */
   @Override
   boolean canKeepAutoCommit() throws SQLException {
-    return isNative && source != connection && !wrapped.isObserved() && !failover.mayReconnect();
+    return source != connection && !wrapped.isObserved() && !failover.mayReconnect();
   }
 
   /**
@@ -116,9 +116,7 @@ final class XaBranch extends MysqlBranch {
     session.query((isCommit ? "XA COMMIT " : "XA ROLLBACK ") + xid);
     resetSession();
     long limit = isCommit ? MysqlSql.LATE_COMMIT_MILLIS : MysqlSql.LATE_ROLLBACK_MILLIS;
-    boolean isLate = mayBeKilled(preparedAt, limit);
-    // Without the option, a program may create the same temporary table in each transaction.
-    if (isLate || isClean && !isNative && session.hasCreatedTemporaryTable()) {
+    if (mayBeKilled(preparedAt, limit)) {
       isClean = false;
     }
   }
@@ -170,7 +168,7 @@ final class XaBranch extends MysqlBranch {
     }
     session.query("XA ROLLBACK " + xid);
     unproven = false;
-    if (isNative && firstError != null) {
+    if (firstError != null) {
       session.query(MysqlSql.ROLLBACK); // CHECK_IDLE may have set the next transaction's level.
     }
     resetSession();

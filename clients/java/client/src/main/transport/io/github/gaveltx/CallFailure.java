@@ -68,10 +68,6 @@ final class CallFailure extends Exception {
     return metadata().text("outage").equals("true");
   }
 
-  boolean isUnimplemented() {
-    return code.equals("unimplemented");
-  }
-
   /** Reports whether repeating the call is useless. A fenced coordinator has a successor. */
   boolean isFinal() {
     return isOutcome() || FINAL.contains(code) && !reason().equals("FENCED");

@@ -328,9 +328,6 @@ final class Coordinators {
     if (response.status() == 413) {
       throw new CallFailure("the request is too large", "invalid_argument", null);
     }
-    if (rpc.isForIsolation() && response.status() == 404 && !response.body().startsWith("{")) {
-      throw new CallFailure(endpoint.url + " does not have " + rpc.path, "unimplemented", null);
-    }
     String status = endpoint.url + " answered HTTP " + response.status();
     try {
       Json answer = Json.parse(response.body());

@@ -65,9 +65,7 @@ final class Outcomes {
 
   /** Returns the outcome of a transaction whose barrier was refused. */
   static GavelException failedAtBarrier(String id, String resource, CallFailure failure) {
-    String why = "a statement at " + resource + " was not sent: " + (failure.isUnimplemented()
-        ? "the coordinator is too old for global isolation: update it"
-        : failure.getMessage());
+    String why = "a statement at " + resource + " was not sent: " + failure.getMessage();
     return new TransactionAbortedException(rolledBack(id, why), id, failure.reason(),
         failure.isLag() ? "40001" : null, failure.isOutcome() || !failure.isFinal())
         .causedBy(failure.getCause());

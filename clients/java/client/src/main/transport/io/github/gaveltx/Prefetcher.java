@@ -14,8 +14,8 @@ import java.util.concurrent.ConcurrentHashMap;
 
 /**
  * Saves a busy client the call of BeginTransaction. A commit asks for the next transaction in a
- * header, which older coordinators ignore. An unused transaction is returned when it expires or the
- * JVM exits. Threads may share the prefetcher.
+ * header. An unused transaction is returned when it expires or the JVM exits. Threads may share the
+ * prefetcher.
  */
 final class Prefetcher {
   /** A transaction from before a takeover can only roll back, so none is kept for long. */

@@ -36,7 +36,7 @@ enum Rpc {
     this.check = check;
   }
 
-  /** Reports whether the method waits for databases to catch up. Older coordinators lack it. */
+  /** Reports whether the method waits for databases to catch up. */
   boolean isForIsolation() {
     return this == AWAIT_COMMITS || this == OPEN_SNAPSHOTS;
   }

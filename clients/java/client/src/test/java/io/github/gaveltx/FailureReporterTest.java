@@ -35,7 +35,7 @@ class FailureReporterTest {
     server.createContext("/2", call -> reports.add(refuse(call, "{}")));
     server.start();
     String url = "http://127.0.0.1:" + server.getAddress().getPort();
-    gavel = Gavel.builder().address(url + "/1", url + "/2", url + "/2").plainCommit(true).build();
+    gavel = Gavel.configure().address(url + "/1", url + "/2", url + "/2").build();
   }
 
   @AfterEach

@@ -52,12 +52,17 @@ class GavelTest {
     });
     server.start();
     url = "http://127.0.0.1:" + server.getAddress().getPort();
-    gavel = Gavel.builder().address(url + "/1", url + "/2/").build();
+    gavel = configure(url + "/1", url + "/2/").build();
   }
 
   @AfterEach
   void stop() {
     server.stop(0);
+  }
+
+  /** Without plain commit, a transaction needs no database to call the coordinator. */
+  private static Gavel.Builder configure(String... urls) {
+    return Gavel.configure().address(urls).plainCommit(false);
   }
 
   private static String refusal(String code, String reason) {
@@ -133,7 +138,7 @@ class GavelTest {
   @Test
   void callIsRetriedWhileTheTokenIsMissing() throws SQLException {
     AtomicInteger reads = new AtomicInteger();
-    gavel = Gavel.builder().address(url).tokenSupplier(() -> switch (reads.incrementAndGet() % 3) {
+    gavel = configure(url).tokenSupplier(() -> switch (reads.incrementAndGet() % 3) {
       case 1 -> throw new IllegalStateException("the file is being replaced");
       case 2 -> "";
       default -> "secret";
@@ -154,7 +159,7 @@ class GavelTest {
   @Test
   void beginPassesASilentCoordinator() throws Exception {
     try (ServerSocket silent = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
-      gavel = Gavel.builder().address("http://127.0.0.1:" + silent.getLocalPort(), url).build();
+      gavel = configure("http://127.0.0.1:" + silent.getLocalPort(), url).build();
       commit(BEGUN, COMMITTED);
     }
   }
@@ -205,10 +210,10 @@ class GavelTest {
   void wrongValuesAreRefused() {
     byte[] none = {};
     for (Executable wrong : List.<Executable>of(
-        () -> Gavel.builder().address().build(),
-        () -> Gavel.builder().address("127.0.0.1:7441").build(),
-        () -> Gavel.builder().tls(Path.of("missing")).build(),
-        () -> Gavel.builder().token("two\nlines").build(),
+        () -> Gavel.configure().address().build(),
+        () -> Gavel.configure().address("127.0.0.1:7441").build(),
+        () -> Gavel.configure().tls(Path.of("missing")).build(),
+        () -> Gavel.configure().token("two\nlines").build(),
         () -> Options.over().withTimeout(Duration.ZERO),
         () -> Options.over().withRetries(-1),
         () -> new Message("a b", "", none),

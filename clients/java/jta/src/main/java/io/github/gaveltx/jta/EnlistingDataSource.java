@@ -29,7 +29,7 @@ public final class EnlistingDataSource implements DataSource {
     this.advice = "this connection of " + resource + " would commit alone: "
         + "call getConnection() within the transaction";
     this.resource = Objects.requireNonNull(resource, "resource");
-    this.routes = new LenientRoutes(manager, resource, pool);
+    this.routes = new Routes(resource, pool);
   }
 
   /** Returns the coordinator's name for the database. */

@@ -51,8 +51,6 @@ public final class GavelJta
   private final ThreadLocal<Duration> timeout = new ThreadLocal<>();
   /** The client of a constructor. It is null if a supplier owns the client. */
   private Gavel owned;
-  /** It is null while the client's default applies. */
-  private volatile Boolean strictPools;
 
   /** Creates a manager whose transactions time out after 30 s. */
   public GavelJta(Gavel gavel) {
@@ -91,19 +89,6 @@ public final class GavelJta
     EnlistingDataSource source = new EnlistingDataSource(this, resource, pool);
     sources.put(resource, source);
     return source;
-  }
-
-  /**
-   * Sets how a resource whose pool is a router treats a query for another database, and a router
-   * that hides its target. True refuses both, and false logs a warning. Defaults to true, except
-   * for a client from {@link Gavel#builder}.
-   */
-  public void setStrictPools(boolean strictPools) {
-    this.strictPools = strictPools;
-  }
-
-  boolean hasStrictPools() {
-    return strictPools == null ? gavel.get().hasStrictPools() : strictPools;
   }
 
   /**

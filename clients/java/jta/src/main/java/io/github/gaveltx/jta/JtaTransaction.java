@@ -151,11 +151,8 @@ public final class JtaTransaction implements jakarta.transaction.Transaction {
     }
   }
 
-  /**
-   * Starts the commit with the pending {@code beforeCompletion} calls, for a framework that has
-   * work between them and the decision. If a call fails, {@link #commit} throws its error.
-   */
-  public void flush() {
+  /** Makes the pending beforeCompletion calls. A failed call marks the transaction. */
+  private void flush() {
     flushing = true;
     JtaTransaction previous = manager.swap(this);
     try {

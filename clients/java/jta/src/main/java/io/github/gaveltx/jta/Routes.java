@@ -15,11 +15,11 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.WeakHashMap;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -32,9 +32,9 @@ import javax.sql.DataSource;
  * determineTargetDataSource of Spring's AbstractRoutingDataSource, and determineDataSource of
  * dynamic-datasource. Any other router must pass {@code unwrap} on to a closeable pool.
  */
-class Routes {
+final class Routes {
   private static final int MAX_WRAPPERS = 16;
-  static final String CURE = "wrap each pool of the router in "
+  private static final String CURE = "wrap each pool of the router in "
       + "GavelJta.dataSource(name, pool), and do not make the router a resource";
   /** The pool of a standby that is down may block for longer than the transaction's timeout. */
   private static final long PROBE_NANOS = TimeUnit.SECONDS.toNanos(2);
@@ -76,7 +76,7 @@ class Routes {
   private final Map<DataSource, Database> databases =
       Collections.synchronizedMap(new WeakHashMap<>());
   private final Map<DataSource, Probe> probes = Collections.synchronizedMap(new WeakHashMap<>());
-  private final Set<String> warnings = ConcurrentHashMap.newKeySet();
+  private final AtomicBoolean hasSkippedCheck = new AtomicBoolean();
 
   Routes(String resource, DataSource pool) {
     this.resource = resource;
@@ -162,12 +162,12 @@ class Routes {
   }
 
   /**
-   * Reports a result of {@link #findTarget()} that is itself a router. Only a second connection
+   * Refuses a result of {@link #findTarget()} that is itself a router. Only a second connection
    * could show the choice of that router, and borrowing one can deadlock a full pool.
    */
   void checkVisible(DataSource target) throws SQLException {
     if (target != null && hasSeveralPools(target)) {
-      reportHiddenTarget("has several pools and hides its choice, so all statements of a "
+      throw newRefusal("has several pools and hides its choice, so all statements of a "
           + "transaction would use the first pool: " + CURE + ". For a primary and its replicas, "
           + "add a method determineTargetDataSource() to " + target.getClass().getName());
     }
@@ -192,21 +192,12 @@ class Routes {
     Database other = databases.containsKey(wanted) || mayWrite(sql)
         ? identifyTarget(wanted)
         : probeTarget(wanted);
-    if (other != null && !own.hasDataOf(other) && !acceptsOtherDatabase(joined, own, wanted, sql)) {
+    if (other != null && !own.hasDataOf(other)) {
       probes.remove(wanted);
       databases.remove(first); // A failover may have outdated either entry.
       databases.remove(wanted);
       throw newRefusal("now routes to another database, but a resource is one database: " + CURE);
     }
-  }
-
-  boolean acceptsOtherDatabase(Connection joined, Database own, DataSource wanted, String sql)
-      throws SQLException {
-    return false;
-  }
-
-  void reportHiddenTarget(String problem) throws SQLException {
-    throw newRefusal(problem);
   }
 
   static boolean mayWrite(String sql) {
@@ -217,20 +208,13 @@ class Routes {
     return new SQLFeatureNotSupportedException(describe(problem), "25000");
   }
 
-  void warnOnce(String problem, Throwable cause) {
-    if (warnings.add(problem)) {
-      System.getLogger("io.github.gaveltx")
-          .log(System.Logger.Level.WARNING, describe(problem), cause);
-    }
-  }
-
   private String describe(String problem) {
     return "the DataSource of " + resource + " " + problem;
   }
 
-  /** Reports whether a query has run although its target was unknown or another database. */
+  /** Reports whether a query has run although its target was unknown. */
   boolean hasSkippedCheck() {
-    return !warnings.isEmpty();
+    return hasSkippedCheck.get();
   }
 
   /** Returns null if the target does not answer in time. */
@@ -239,8 +223,11 @@ class Routes {
     try {
       return probe.result().get(probe.deadlineNanos() - System.nanoTime(), TimeUnit.NANOSECONDS);
     } catch (ExecutionException | TimeoutException e) {
-      warnOnce("routes to a pool that cannot be reached; gavel assumes a standby, and runs its "
-          + "queries on the transaction's first connection", e);
+      if (!hasSkippedCheck.getAndSet(true)) {
+        System.getLogger("io.github.gaveltx").log(System.Logger.Level.WARNING,
+            describe("routes to a pool that cannot be reached; gavel assumes a standby, and runs "
+                + "its queries on the transaction's first connection"), e);
+      }
       return null;
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();

@@ -23,15 +23,14 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * Checks the connections that Spring binds to a transaction, as for JdbcTemplate and MyBatis.
  * A wrong connection is refused before its statement.
  */
-class BoundConnections {
+final class BoundConnections {
   private final Settings settings;
   private final BeanFactory beans;
-  private final ThreadBindings bindings;
+  private final ThreadBindings bindings = new ThreadBindings();
 
-  BoundConnections(Settings settings, BeanFactory beans, ThreadBindings bindings) {
+  BoundConnections(Settings settings, BeanFactory beans) {
     this.settings = settings;
     this.beans = beans;
-    this.bindings = bindings;
   }
 
   void enterMethod(TransactionStatus method) {
@@ -49,16 +48,16 @@ class BoundConnections {
     }
   }
 
-  void checkPool(Object key, Object holder) {
+  private void checkPool(Object key, Object holder) {
     if (!(key instanceof DataSource pool) || !DataSources.isHidden(pool)
         || beans.getBean(GavelJta.class).getTransaction() == null || isIndependent(pool)) {
       return;
     }
     Connection connection = findConnection(holder);
     if (connection != null && !DataSources.wraps(connection, EnlistingDataSource.class)) {
-      reportMistake("a pool of type " + pool.getClass().getName() + " commits alone within this "
-          + "transaction: wrap it in GavelJta.dataSource(name, pool), or declare it as a bean and "
-          + "list that bean in gavel.independent");
+      throw new InvalidDataAccessApiUsageException("a pool of type " + pool.getClass().getName()
+          + " commits alone within this transaction: wrap it in GavelJta.dataSource(name, pool), "
+          + "or declare it as a bean and list that bean in gavel.independent");
     }
   }
 
@@ -118,14 +117,11 @@ class BoundConnections {
       // A program that holds a connection itself expects the connection to keep its database.
       if (!Objects.equals(first, chosen) && TransactionSynchronizationManager.getResourceMap()
           .values().stream().anyMatch(holder -> findConnection(holder) == connection)) {
-        reportMistake("DataSource " + bean + " now routes to another pool, but Spring keeps its "
-            + "connection to " + first + ": use a JdbcTemplate or SqlSessionFactory for each "
-            + "database. For a primary and its standbys, name the router in " + settings.prefix);
+        throw new InvalidDataAccessApiUsageException("DataSource " + bean + " now routes to "
+            + "another pool, but Spring keeps its connection to " + first + ": use a JdbcTemplate "
+            + "or SqlSessionFactory for each database. For a primary and its standbys, name the "
+            + "router in gavel.databases");
       }
     }
-  }
-
-  void reportMistake(String message) {
-    throw new InvalidDataAccessApiUsageException(message);
   }
 }

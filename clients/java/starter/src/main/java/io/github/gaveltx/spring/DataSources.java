@@ -49,14 +49,12 @@ final class DataSources
   public void postProcessBeanFactory(ConfigurableListableBeanFactory beans) {
     this.settings = new Settings(beans.getBean("environment", Environment.class));
     this.beans = beans;
-    this.boundConnections = settings.strictPools
-        ? new BoundConnections(settings, beans, new ThreadBindings())
-        : new LenientConnections(settings, beans);
+    this.boundConnections = new BoundConnections(settings, beans);
     for (String resource : settings.databases.keySet()) {
       String bean = settings.beanName(resource);
       if (resourceOfBean.put(bean, resource) != null || settings.isIndependent(bean)) {
         throw new IllegalStateException("bean " + bean
-            + " must be named only once in " + settings.prefix + " and gavel.independent");
+            + " must be named only once in gavel.databases and gavel.independent");
       }
     }
     beans.addBeanPostProcessor(new EarlyProcessor());
@@ -67,7 +65,6 @@ final class DataSources
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {
       boolean isNeeded = bean instanceof DataSource
-          && (resourceOfBean.containsKey(name) || settings.policy.isJta())
           && !((AbstractBeanFactory) beans).getBeanPostProcessors().contains(DataSources.this);
       return isNeeded ? DataSources.this.postProcessAfterInitialization(bean, name) : bean;
     }
@@ -122,7 +119,7 @@ final class DataSources
           resourceBeans.put(bean, source);
         }
       } catch (SQLException e) {
-        throw new IllegalStateException(settings.prefix + "." + name + " must be a bean's name, "
+        throw new IllegalStateException("gavel.databases." + name + " must be a bean's name, "
             + "not an alias, and the bean must not be created before the post-processors", e);
       }
     });
@@ -162,7 +159,7 @@ final class DataSources
       this.resource = name == null ? null : jta.dataSource(name, pool);
       this.advice = "DataSource " + bean + " would commit alone within this transaction: "
           + (name == null
-              ? "name it in " + settings.prefix + ", or allow that in gavel.independent. If it "
+              ? "name it in gavel.databases, or allow that in gavel.independent. If it "
                   + "routes between databases, wrap each pool in GavelJta.dataSource(name, pool)"
               : "call getConnection() without arguments");
     }

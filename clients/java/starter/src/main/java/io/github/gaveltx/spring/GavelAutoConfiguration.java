@@ -53,11 +53,9 @@ public final class GavelAutoConfiguration {
   @Bean
   @ConditionalOnMissingBean
   Gavel gavel(Environment environment) {
-    Settings settings = new Settings(environment);
-    GavelProperties properties = settings.properties;
-    Gavel.Builder builder = (settings.hasCurrentDefaults ? Gavel.configure() : Gavel.builder())
-        .plainCommit(settings.plainCommit).nativeMysql(settings.nativeMysql)
-        .testMode(properties.testMode());
+    GavelProperties properties = new Settings(environment).properties;
+    Gavel.Builder builder =
+        Gavel.configure().plainCommit(properties.plainCommit()).testMode(properties.testMode());
     if (!properties.address().isEmpty()) {
       builder.address(properties.address().toArray(String[]::new));
     }
@@ -100,10 +98,7 @@ public final class GavelAutoConfiguration {
   /** The pools need this bean, and the application's own Gavel bean may need a pool. */
   @Bean
   static GavelJta gavelJta(ObjectProvider<Gavel> gavel, Environment environment) {
-    GavelJta jta =
-        new GavelJta(SingletonSupplier.of(() -> gavel.getObject()), readDefaults(environment));
-    jta.setStrictPools(new Settings(environment).strictPools);
-    return jta;
+    return new GavelJta(SingletonSupplier.of(() -> gavel.getObject()), readDefaults(environment));
   }
 
   /**
@@ -116,8 +111,7 @@ public final class GavelAutoConfiguration {
       DataSources dataSources, ObjectProvider<Sessions.Provider> orm,
       ObjectProvider<TransactionExecutionListener> listeners) {
     // A UserTransaction keeps its timeout, because the application can forget to end it.
-    boolean defersTimeout =
-        new Settings(environment).hasCurrentDefaults && !environment.containsProperty(TIMEOUT);
+    boolean defersTimeout = !environment.containsProperty(TIMEOUT);
     Workflow workflow = new Workflow(gavel, jta, orm.getIfAvailable(() -> () -> Sessions.NONE),
         readDefaults(environment), dataSources, defersTimeout);
     listeners.orderedStream().forEach(workflow::addListener);

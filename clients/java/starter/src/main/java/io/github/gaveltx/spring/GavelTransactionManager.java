@@ -88,9 +88,6 @@ public class GavelTransactionManager implements PlatformTransactionManager {
     try {
       workflow.leaveMethod((DefaultTransactionStatus) status);
       workflow.commit(status);
-      if (scope != null && scope.errorAfterCommit != null) {
-        throw scope.errorAfterCommit;
-      }
     } catch (RuntimeException | Error e) {
       if (scope != null && scope.isCommitted()) {
         throw new AfterCommitException(new CommittedException(scope.transaction.unwrap().id(), e));

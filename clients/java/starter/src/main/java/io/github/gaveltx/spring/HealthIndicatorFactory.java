@@ -31,8 +31,8 @@ final class HealthIndicatorFactory implements FactoryBean<Object> {
     @Override
     public boolean matches(ConditionContext context, AnnotatedTypeMetadata metadata) {
       Environment settings = context.getEnvironment();
-      boolean byDefault = new Settings(settings).policy.isJta() // An upgrade must change no probe.
-          && settings.getProperty("management.health.defaults.enabled", Boolean.class, true);
+      boolean byDefault =
+          settings.getProperty("management.health.defaults.enabled", Boolean.class, true);
       return TYPE != null && !settings.getProperty("gavel.test-mode", Boolean.class, false)
           && settings.getProperty("management.health.gavel.enabled", Boolean.class, byDefault);
     }

@@ -59,22 +59,13 @@ final class OtherManagers implements TransactionSynchronization {
 
   /** Refuses a method whose writes would be in the transaction at only some databases. */
   static void checkNoneSuspended(GavelJta jta) {
-    String bean = findSuspended(jta);
-    if (bean != null) {
-      throw new IllegalTransactionStateException("a second transaction manager has suspended "
-          + "the transaction at " + bean + ", so this method cannot join: use gavel's "
-          + "transaction manager for the enclosing REQUIRES_NEW or NOT_SUPPORTED");
-    }
-  }
-
-  /** Returns the bean of a resource that a manager has suspended, or null. */
-  static String findSuspended(GavelJta jta) {
-    for (Map.Entry<String, Holder> entry : findHolders(jta).entrySet()) {
-      if (entry.getValue().isSuspended()) {
-        return entry.getKey();
+    findHolders(jta).forEach((bean, holder) -> {
+      if (holder.isSuspended()) {
+        throw new IllegalTransactionStateException("a second transaction manager has suspended "
+            + "the transaction at " + bean + ", so this method cannot join: use gavel's "
+            + "transaction manager for the enclosing REQUIRES_NEW or NOT_SUPPORTED");
       }
-    }
-    return null;
+    });
   }
 
   /** Returns a connection of a resource, which is separate if a manager has suspended it. */

@@ -23,13 +23,12 @@ final class PoolRegistrar implements ImportBeanDefinitionRegistrar {
   public void registerBeanDefinitions(
       AnnotationMetadata metadata, BeanDefinitionRegistry registry) {
     boolean bootHasPool = environment.containsProperty("spring.datasource.url");
-    Settings settings = new Settings(environment);
-    settings.databases.forEach((name, resource) -> {
+    new Settings(environment).databases.forEach((name, resource) -> {
       if (resource.url() == null) {
         return;
       }
       if (bootHasPool && resource.primary()) {
-        throw new IllegalStateException(settings.prefix + "." + name
+        throw new IllegalStateException("gavel.databases." + name
             + ".primary would replace spring.datasource.url: set only one of them");
       }
       // Spring's AOT step cannot generate code for a lambda.
@@ -48,15 +47,14 @@ final class PoolRegistrar implements ImportBeanDefinitionRegistrar {
   }
 
   static HikariDataSource newPool(String name, Environment environment) {
-    Settings settings = new Settings(environment);
-    GavelProperties.Resource resource = settings.databases.get(name);
+    GavelProperties.Resource resource = new Settings(environment).databases.get(name);
     HikariDataSource pool = new HikariDataSource();
     pool.setPoolName(name);
     pool.setJdbcUrl(resource.url());
     pool.setUsername(resource.username());
     pool.setPassword(resource.password());
     Binder.get(environment).bind(
-        ConfigurationPropertyName.adapt(settings.prefix + "." + name + ".hikari", '.'),
+        ConfigurationPropertyName.adapt("gavel.databases." + name + ".hikari", '.'),
         Bindable.ofInstance(pool));
     return pool;
   }

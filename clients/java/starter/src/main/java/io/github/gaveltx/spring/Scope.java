@@ -24,8 +24,6 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 final class Scope {
   final JtaTransaction transaction;
   final Sessions sessions;
-  /** An error of the ORM after the decision to commit. */
-  RuntimeException errorAfterCommit;
   /** The latest method directly below {@link GavelFilter}, or null. */
   TransactionStatus calledMethod;
 
@@ -40,9 +38,8 @@ final class Scope {
     this.sessions = sessions;
   }
 
-  /** Sets up a transaction that Spring has begun. After an error, the caller must roll back. */
-  void open(boolean readOnly) {
-    // A commit through JTA would skip Spring's hooks and the resource-local sessions.
+  /** Refuses a commit through JTA, which would skip Spring's hooks. */
+  void reserveCommit() {
     jta.registerInterposedSynchronization(new Synchronization() {
       @Override
       public void beforeCompletion() {
@@ -55,8 +52,6 @@ final class Scope {
       @Override
       public void afterCompletion(int status) {}
     });
-    sessions.open(readOnly);
-    sessions.bind();
   }
 
   void noteInnerMethod(TransactionStatus method) {
@@ -70,22 +65,12 @@ final class Scope {
     return transaction.getStatus() == Status.STATUS_COMMITTED;
   }
 
-  boolean isRollbackOnly() {
-    return transaction.isMarkedRollbackOnly() || !ended && sessions.isRollbackOnly();
-  }
-
-  void suspend() {
-    jta.suspend();
-    sessions.unbind();
-  }
-
   void resume() {
     try {
       jta.resume(transaction);
     } catch (InvalidTransactionException e) {
       throw new IllegalTransactionStateException(e.getMessage(), e);
     }
-    sessions.bind();
   }
 
   /** A savepoint, and the last call of a service before it. The call may be null. */
@@ -134,34 +119,6 @@ final class Scope {
   void commit() {
     committing = true;
     try {
-      transaction.flush();
-      // A hook before commit may have set the mark, and Spring would still commit.
-      if (isRollbackOnly()) {
-        decideOutcome();
-      } else {
-        sessions.commit(this::decideOutcome);
-      }
-    } catch (HeuristicCompletionException e) {
-      discardSessions(false);
-      throw e;
-    } catch (RuntimeException e) {
-      if (!isCommitted()) {
-        rollBack();
-        throw e;
-      }
-      // Spring would report a rollback to its synchronizations.
-      errorAfterCommit = e;
-      discardSessions(false);
-      return;
-    }
-    leaveTransaction();
-  }
-
-  private void decideOutcome() {
-    if (sessions.isRollbackOnly()) {
-      transaction.setRollbackOnly();
-    }
-    try {
       transaction.commit();
     } catch (SystemException e) {
       throw translateHeuristic(HeuristicCompletionException.STATE_UNKNOWN, e);
@@ -171,6 +128,8 @@ final class Scope {
       RuntimeException known =
           e.getCause() instanceof RuntimeException cause ? sessions.translate(cause) : null;
       throw known == null ? new UnexpectedRollbackException(e.getMessage(), e.getCause()) : known;
+    } finally {
+      leaveTransaction();
     }
   }
 
@@ -191,14 +150,6 @@ final class Scope {
     } catch (SystemException e) {
       throw translateHeuristic(HeuristicCompletionException.STATE_MIXED, e);
     } finally {
-      discardSessions(transaction.getStatus() == Status.STATUS_ROLLEDBACK);
-    }
-  }
-
-  private void discardSessions(boolean rolledBack) {
-    try {
-      sessions.discard(rolledBack);
-    } finally {
       leaveTransaction();
     }
   }
@@ -208,7 +159,5 @@ final class Scope {
     ended = true;
     jta.suspend();
     TransactionSynchronizationManager.setActualTransactionActive(false);
-    sessions.unbind();
-    sessions.leave();
   }
 }

@@ -20,60 +20,59 @@ import org.springframework.core.env.Environment;
 import org.springframework.util.Assert;
 import org.springframework.util.ClassUtils;
 
-/** The checked settings of an application, with the defaults that apply to it. */
+/** The checked settings of an application. */
 final class Settings {
   private static final String DATABASES = "gavel.databases";
+  /** The advice for each removed setting. */
+  private static final Map<String, String> REMOVED = Map.of(
+      "gavel.resources", "move its entries to gavel.databases",
+      "gavel.jta", "delete it, because gavel.databases always runs Hibernate in JTA mode",
+      "gavel.strict-pools", "delete it, and wrap each pool in GavelJta.dataSource(name, pool) or "
+          + "name its bean in gavel.independent",
+      "gavel.native-mysql", "delete it, and set gavel.plain-commit=false if a transaction at one "
+          + "database must use the coordinator");
 
   final GavelProperties properties;
-  /** The application has set gavel.databases. */
-  final boolean hasCurrentDefaults;
-  /** The setting that has the databases. */
-  final String prefix;
   final Map<String, Resource> databases;
-  final Policy policy;
-  final boolean strictPools;
-  final boolean plainCommit;
-  final boolean nativeMysql;
 
   /** A misspelled name is an error, because it would leave a default on. */
   Settings(Environment environment) {
+    refuseRemoved(environment);
     Binder binder = Binder.get(environment);
     // The handler remembers the names that it has bound, so the whole prefix comes last.
     BindHandler strict =
         new NoUnboundElementsBindHandler(BindHandler.DEFAULT, new UnboundElementsSourceFilter());
-    var pools = binder.bind("gavel.strict-pools", Bindable.of(Boolean.class), strict);
-    var mysql = binder.bind("gavel.native-mysql", Bindable.of(Boolean.class), strict);
     var named = isEmptyList(environment)
         ? binder.bind(DATABASES, Bindable.of(Object.class), strict)
             .map(empty -> Map.<String, Resource>of())
         : binder.bind(DATABASES, Bindable.mapOf(String.class, Resource.class), strict);
     properties = binder.bindOrCreate("gavel", Bindable.of(GavelProperties.class), strict);
-    Assert.state(!named.isBound() || properties.resources().isEmpty(),
-        "gavel.databases and gavel.resources are both set: move all entries to gavel.databases");
-
-    databases = removeAliases(named.orElse(properties.resources()));
-    hasCurrentDefaults = named.isBound();
-    prefix = hasCurrentDefaults ? DATABASES : "gavel.resources";
-    policy = new Policy(binder.bind("gavel.jta", Boolean.class).orElse(hasCurrentDefaults));
-    plainCommit = binder.bind("gavel.plain-commit", Boolean.class).orElse(hasCurrentDefaults);
-    strictPools = pools.orElse(hasCurrentDefaults);
-    nativeMysql = mysql.orElse(hasCurrentDefaults);
-
-    Assert.state(hasCurrentDefaults || policy.isJta() || !databases.isEmpty(),
+    Assert.state(named.isBound(),
         "gavel.databases must name at least one database. If you wrap all pools in "
         + "GavelJta.dataSource(name, pool), set it to [] in YAML, or to an empty value");
     Assert.state(!properties.testMode()
         || ClassUtils.isPresent("org.springframework.test.context.TestContext", null),
         "gavel.test-mode is not atomic, so it is allowed only with spring-test on the class path");
-    databases.forEach((name, database) -> checkDatabase(prefix + "." + name, database));
+    databases = removeAliases(named.get());
+    databases.forEach((name, database) -> checkDatabase(DATABASES + "." + name, database));
+  }
+
+  /** The check for misspelled names would ignore environment variables and system properties. */
+  private static void refuseRemoved(Environment environment) {
+    REMOVED.forEach((key, advice) -> Assert.state(
+        !environment.containsProperty(key) && !hasEntries(environment, key),
+        key + " was removed: " + advice));
   }
 
   /** Spring reads [] as an empty text, and drops {}. Another profile may still add entries. */
   private static boolean isEmptyList(Environment environment) {
-    var name = ConfigurationPropertyName.of(DATABASES);
-    return "".equals(environment.getProperty(DATABASES))
-        && StreamSupport.stream(ConfigurationPropertySources.get(environment).spliterator(), false)
-            .noneMatch(at -> at.containsDescendantOf(name) == ConfigurationPropertyState.PRESENT);
+    return "".equals(environment.getProperty(DATABASES)) && !hasEntries(environment, DATABASES);
+  }
+
+  private static boolean hasEntries(Environment environment, String key) {
+    var name = ConfigurationPropertyName.of(key);
+    return StreamSupport.stream(ConfigurationPropertySources.get(environment).spliterator(), false)
+        .anyMatch(at -> at.containsDescendantOf(name) == ConfigurationPropertyState.PRESENT);
   }
 
   /** With a variable such as GAVEL_DATABASES_BANKA_URL, Spring also binds bank_a as banka. */

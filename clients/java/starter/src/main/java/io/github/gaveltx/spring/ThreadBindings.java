@@ -16,8 +16,8 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * The constructor tries it.
  */
 final class ThreadBindings {
-  private static final String UNSUPPORTED = "gavel.strict-pools cannot watch the connections of "
-      + "Spring " + SpringVersion.getVersion() + ": update gavel, or set it to false";
+  private static final String UNSUPPORTED = "gavel cannot watch the connections of Spring "
+      + SpringVersion.getVersion() + ": update gavel";
 
   private final ThreadLocal<Map<Object, Object>> resources;
 

@@ -48,14 +48,12 @@ final class UnmanagedBeans implements SmartInitializingSingleton {
     findBeans(DataSource.class).filter(this::isUnguarded).forEach(names::add);
     Stream.of(JdbcTemplate.class, NamedParameterJdbcTemplate.class)
         .flatMap(this::findBeans).filter(this::hasHiddenPool).forEach(names::add);
-    if (names.isEmpty()) {
-      return;
+    if (!names.isEmpty()) {
+      throw new IllegalStateException("the beans " + names + " cannot take part in gavel's "
+          + "transactions, so their writes would commit separately: remove them, or allow that in "
+          + "gavel.independent. Declare the DataSource of a template as a bean, send messages "
+          + "through GavelOutbox, and use transacted sessions for JMS.");
     }
-    String message = "the beans " + names + " cannot take part in gavel's transactions, so their "
-        + "writes would commit separately: remove them, or allow that in gavel.independent. "
-        + "Declare the DataSource of a template as a bean, send messages through GavelOutbox, "
-        + "and use transacted sessions for JMS.";
-    settings.policy.refuseOrWarn(UnmanagedBeans.class, new IllegalStateException(message));
   }
 
   private Stream<String> findAll(List<String> types) {

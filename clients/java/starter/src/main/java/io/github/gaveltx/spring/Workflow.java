@@ -105,13 +105,7 @@ final class Workflow extends AbstractPlatformTransactionManager {
       throw new CannotCreateTransactionException(e.getMessage(), e);
     }
     Scope scope = attachScope(sessions);
-    try {
-      scope.open(definition.isReadOnly());
-    } catch (RuntimeException | Error e) {
-      scope.rollBack();
-      scope.sessions.close();
-      throw e;
-    }
+    scope.reserveCommit();
     ((Handle) handle).scope = scope;
   }
 
@@ -235,7 +229,7 @@ final class Workflow extends AbstractPlatformTransactionManager {
   protected Object doSuspend(Object handle) {
     Scope scope = ((Handle) handle).scope;
     ((Handle) handle).scope = null;
-    scope.suspend();
+    jta.suspend();
     return scope;
   }
 
@@ -261,13 +255,8 @@ final class Workflow extends AbstractPlatformTransactionManager {
 
   @Override
   protected void doCleanupAfterCompletion(Object handle) {
-    Scope scope = ((Handle) handle).scope;
-    try {
-      // Spring does not roll back after a TransactionException of a hook before commit.
-      scope.rollBack();
-    } finally {
-      scope.sessions.close();
-    }
+    // Spring does not roll back after a TransactionException of a hook before commit.
+    ((Handle) handle).scope.rollBack();
   }
 
   /** Asks for the transaction of a calling service. */
@@ -306,7 +295,7 @@ final class Workflow extends AbstractPlatformTransactionManager {
 
     @Override
     public boolean isRollbackOnly() {
-      return scope != null && scope.isRollbackOnly();
+      return scope != null && scope.transaction.isMarkedRollbackOnly();
     }
 
     @Override

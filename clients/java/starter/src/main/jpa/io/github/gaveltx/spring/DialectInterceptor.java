@@ -1,13 +1,16 @@
 package io.github.gaveltx.spring;
 
 import io.github.gaveltx.jta.GavelJta;
+import io.github.gaveltx.jta.JtaTransaction;
 import jakarta.persistence.EntityManager;
+import jakarta.transaction.InvalidTransactionException;
 import java.lang.reflect.Field;
 import java.lang.reflect.Modifier;
 import java.lang.reflect.Proxy;
 import java.util.function.Supplier;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
+import org.apache.commons.logging.LogFactory;
 import org.hibernate.SessionEventListener;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.resource.transaction.backend.jta.internal.JtaTransactionCoordinatorImpl;
@@ -24,10 +27,9 @@ import org.springframework.util.ReflectionUtils;
 
 /**
  * Suspends gavel's transaction for REQUIRES_NEW of a JpaTransactionManager. Only the dialect of the
- * factory sees that propagation. In JTA mode, Hibernate would silently join the open transaction.
+ * factory sees that propagation. Otherwise Hibernate would silently join the open transaction.
  */
-record DialectInterceptor(Supplier<GavelJta> jta, Supplier<SessionTracker> tracker)
-    implements MethodInterceptor {
+record DialectInterceptor(Supplier<GavelJta> jta) implements MethodInterceptor {
   /** Returns the factory bean of a bean, also if the application has initialized it, or null. */
   static AbstractEntityManagerFactoryBean findFactory(Object bean) {
     if (bean instanceof EntityManagerFactoryInfo && Proxy.isProxyClass(bean.getClass())) {
@@ -61,42 +63,42 @@ record DialectInterceptor(Supplier<GavelJta> jta, Supplier<SessionTracker> track
         throw new IllegalTransactionStateException("REQUIRES_NEW would share its EntityManager "
             + "with the open transaction: use gavel's transaction manager");
       }
-      var session = ((EntityManager) call.getArguments()[0]).unwrap(SessionImplementor.class);
-      if (session.getTransactionCoordinator() instanceof JtaTransactionCoordinatorImpl
-          || OtherManagers.findSuspended(jta.get()) == null) {
-        suspendUntilClose(session);
-      } else {
-        separateSession(session);
-      }
+      suspendUntilClose(((EntityManager) call.getArguments()[0]).unwrap(SessionImplementor.class));
     }
     return call.proceed();
   }
 
   /** The manager closes its session after the outcome, and after a failed begin. */
   @SuppressWarnings("serial")
-  private static void runAtClose(SessionImplementor session, Runnable work) {
+  private void suspendUntilClose(SessionImplementor session) {
+    JtaTransaction suspended = jta.get().suspend();
     session.addEventListeners(new SessionEventListener() {
+      private boolean hasEnded;
+
       @Override
       public void end() {
-        work.run();
+        if (!hasEnded) {
+          hasEnded = true;
+          resume(suspended);
+        }
       }
     });
-  }
-
-  /** Leaves the other databases in gavel's transaction, where they cannot commit alone. */
-  private void separateSession(SessionImplementor session) {
-    var coordinator = session.getTransactionCoordinator();
-    tracker.get().managed.add(coordinator);
-    runAtClose(session, () -> tracker.get().managed.remove(coordinator));
-    // A connection that Hibernate took after the begin would join.
-    session.getJdbcCoordinator().getLogicalConnection().getPhysicalConnection();
-  }
-
-  private void suspendUntilClose(SessionImplementor session) {
-    runAtClose(session, new Suspension(jta.get())::resume);
     // The session has joined when it was opened, and Hibernate has no public way to leave.
     if (session.getTransactionCoordinator() instanceof JtaTransactionCoordinatorImpl joined) {
       joined.afterCompletion(false, false);
+    }
+  }
+
+  private void resume(JtaTransaction suspended) {
+    // Spring only logs an error here, and the outer method would go on in the wrong transaction.
+    if (jta.get().suspend() != null) {
+      LogFactory.getLog(getClass()).error("REQUIRES_NEW has left its transaction open");
+      suspended.setRollbackOnly();
+    }
+    try {
+      jta.get().resume(suspended);
+    } catch (InvalidTransactionException e) {
+      throw new IllegalTransactionStateException(e.getMessage(), e);
     }
   }
 }

@@ -17,16 +17,10 @@ import org.springframework.util.function.SingletonSupplier;
 /** Connects the application's entity manager factories to gavel, except for independent ones. */
 final class JpaFactories
     implements BeanPostProcessor, SmartInitializingSingleton, Sessions.Provider {
-  static final String USE_JTA =
-      "set gavel.jta=true, and call setJtaDataSource on a factory that you initialize yourself";
-
   private static final boolean HAS_HIBERNATE =
       ClassUtils.isPresent("org.hibernate.SessionFactory", JpaFactories.class.getClassLoader());
 
-  /** How a factory takes part. UNSUPPORTED is another provider, or another JTA manager. */
-  enum Mode { JTA, RESOURCE_LOCAL, UNSUPPORTED, INDEPENDENT }
-
-  record Factory(String name, EntityManagerFactory bean, Mode mode) {}
+  record Factory(String name, EntityManagerFactory bean, boolean isIndependent) {}
 
   private record Lookup(String[] names, Map<String, EntityManagerFactory> factories) {}
 
@@ -39,8 +33,7 @@ final class JpaFactories
   JpaFactories(Settings settings, ConfigurableListableBeanFactory beans) {
     this.settings = settings;
     this.beans = beans;
-    this.tracker = SingletonSupplier.of(
-        () -> new SessionTracker(beans.getBean(GavelJta.class), settings.policy));
+    this.tracker = SingletonSupplier.of(() -> new SessionTracker(beans.getBean(GavelJta.class)));
   }
 
   /**
@@ -53,8 +46,7 @@ final class JpaFactories
         && !settings.isIndependent(name)) {
       factory.getJpaPropertyMap()
           .put("hibernate.transaction.jta.platform", tracker.obtain().newPlatform());
-      if (settings.policy.isJta() && factory.getDataSource() != null
-          && !wraps(factory, DataSources.Independent.class)) {
+      if (factory.getDataSource() != null && !wraps(factory, DataSources.Independent.class)) {
         factory.setJtaDataSource(factory.getDataSource());
       }
     }
@@ -65,7 +57,7 @@ final class JpaFactories
   public Object postProcessAfterInitialization(Object bean, String name) {
     var factory = HAS_HIBERNATE ? DialectInterceptor.findFactory(bean) : null;
     if (factory != null && !isIndependent(name, findDataSource(factory))) {
-      new DialectInterceptor(SingletonSupplier.of(() -> beans.getBean(GavelJta.class)), tracker)
+      new DialectInterceptor(SingletonSupplier.of(() -> beans.getBean(GavelJta.class)))
           .addTo(factory);
     }
     return bean;
@@ -80,7 +72,7 @@ final class JpaFactories
   public void afterSingletonsInstantiated() {
     for (String name : beans.getBeanNamesForType(EntityManagerFactory.class, false, false)) {
       if (beans.containsSingleton(name)) {
-        trackFactory(name, beans.getBean(name, EntityManagerFactory.class));
+        admitFactory(name, beans.getBean(name, EntityManagerFactory.class));
       }
     }
   }
@@ -89,18 +81,12 @@ final class JpaFactories
   public Sessions newSessions() {
     List<Factory> factories = new ArrayList<>();
     findFactories().forEach((name, bean) -> {
-      Mode mode = trackFactory(name, bean);
-      if (mode != Mode.INDEPENDENT) {
-        factories.add(new Factory(name, bean, mode));
+      Factory factory = admitFactory(name, bean);
+      if (!factory.isIndependent()) {
+        factories.add(factory);
       }
     });
-    SessionTracker hibernate = HAS_HIBERNATE ? tracker.obtain() : null;
-    for (Factory factory : factories) {
-      if (factory.mode() != Mode.JTA) {
-        return new ResourceLocalSessions(factories, hibernate, settings.prefix);
-      }
-    }
-    return factories.isEmpty() ? Sessions.NONE : new JpaSessions(factories, hibernate);
+    return factories.isEmpty() ? Sessions.NONE : new JpaSessions(factories, tracker.obtain());
   }
 
   /**
@@ -118,20 +104,24 @@ final class JpaFactories
     return last.factories();
   }
 
-  private Mode trackFactory(String name, EntityManagerFactory factory) {
-    DataSource source = findDataSource(factory);
-    if (isIndependent(name, source)) {
-      if (HAS_HIBERNATE) {
-        tracker.obtain().trackIndependent(name, factory);
+  /** Tracks the sessions of a factory, or refuses a factory whose writes could not commit. */
+  private Factory admitFactory(String name, EntityManagerFactory bean) {
+    DataSource source = findDataSource(bean);
+    Factory factory = new Factory(name, bean, isIndependent(name, source));
+    if (!factory.isIndependent()) {
+      String cure = HAS_HIBERNATE ? tracker.obtain().findCure(bean) : "use Hibernate";
+      if (cure == null && DataSources.isHidden(source)) {
+        cure = "declare its DataSource as a bean";
       }
-      return Mode.INDEPENDENT;
+      if (cure != null) {
+        throw new IllegalStateException("EntityManagerFactory " + name + " cannot take part in "
+            + "gavel's transactions: " + cure + ", or name the factory in gavel.independent");
+      }
     }
-    Mode mode = HAS_HIBERNATE ? tracker.obtain().track(name, factory) : Mode.UNSUPPORTED;
-    if (mode == Mode.JTA && DataSources.isHidden(source)) {
-      throw new IllegalStateException("EntityManagerFactory " + name + " would commit alone: "
-          + "declare its DataSource as a bean, or name the factory in gavel.independent");
+    if (HAS_HIBERNATE) {
+      tracker.obtain().track(factory);
     }
-    return mode;
+    return factory;
   }
 
   /** Reports whether the DataSource of a factory currently leads to a marker. */

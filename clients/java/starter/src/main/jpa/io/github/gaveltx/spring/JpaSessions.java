@@ -1,7 +1,6 @@
 package io.github.gaveltx.spring;
 
 import io.github.gaveltx.spring.JpaFactories.Factory;
-import io.github.gaveltx.spring.JpaFactories.Mode;
 import jakarta.persistence.PersistenceException;
 import java.util.List;
 import java.util.Objects;
@@ -9,11 +8,10 @@ import org.springframework.orm.jpa.EntityManagerFactoryInfo;
 import org.springframework.orm.jpa.EntityManagerFactoryUtils;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
-/** The sessions of factories in JTA mode. Spring opens them on demand. */
-class JpaSessions implements Sessions {
-  final List<Factory> factories;
-  /** It is null without Hibernate. */
-  final SessionTracker tracker;
+/** The sessions of the factories that take part. Spring opens them on demand. */
+final class JpaSessions implements Sessions {
+  private final List<Factory> factories;
+  private final SessionTracker tracker;
 
   JpaSessions(List<Factory> factories, SessionTracker tracker) {
     this.factories = factories;
@@ -24,9 +22,7 @@ class JpaSessions implements Sessions {
   @Override
   public void joinExisting() {
     for (Factory factory : factories) {
-      if (factory.mode() == Mode.JTA
-          && (TransactionSynchronizationManager.hasResource(factory.bean())
-              || mustOpenEarly(factory))) {
+      if (TransactionSynchronizationManager.hasResource(factory.bean()) || mustOpenEarly(factory)) {
         tracker.current()
             .add(factory, EntityManagerFactoryUtils.getTransactionalEntityManager(factory.bean()));
       }
@@ -52,9 +48,7 @@ class JpaSessions implements Sessions {
   @Override
   public void flush() {
     try {
-      if (tracker != null) {
-        tracker.current().flush();
-      }
+      tracker.current().flush();
     } catch (RuntimeException e) {
       throw Objects.requireNonNullElse(translate(e), e);
     }
@@ -62,13 +56,11 @@ class JpaSessions implements Sessions {
 
   @Override
   public void recordRoutes() {
-    if (tracker != null) {
-      tracker.current().recordRoutes();
-    }
+    tracker.current().recordRoutes();
   }
 
   @Override
   public boolean surviveSavepointRollback() {
-    return tracker == null || tracker.current().surviveSavepointRollback();
+    return tracker.current().surviveSavepointRollback();
   }
 }

@@ -18,15 +18,9 @@ import org.springframework.dao.InvalidDataAccessApiUsageException;
  * transaction manager saves an entity in a second session. Each entity is therefore checked.
  */
 final class LoadedEntities implements Synchronization {
-  /** Without gavel.jta a change only causes a warning, because it may be meant for memory only. */
-  private final Policy policy;
   private final Set<SessionImplementor> sessions = newIdentitySet();
   private final Set<Object> changed = newIdentitySet();
   private final Set<Object> saved = newIdentitySet();
-
-  LoadedEntities(Policy policy) {
-    this.policy = policy;
-  }
 
   private static <T> Set<T> newIdentitySet() {
     return Collections.newSetFromMap(new IdentityHashMap<>());
@@ -78,13 +72,12 @@ final class LoadedEntities implements Synchronization {
   public synchronized void beforeCompletion() {
     sessions.stream().toList().forEach(this::collectChanges);
     changed.removeAll(saved);
-    if (changed.isEmpty()) {
-      return;
+    if (!changed.isEmpty()) {
+      throw new InvalidDataAccessApiUsageException("an entity of "
+          + changed.iterator().next().getClass() + " has changes that this transaction cannot "
+          + "commit: write to an independent factory through its own transaction manager, or "
+          + "detach the entity");
     }
-    String message = "an entity of " + changed.iterator().next().getClass() + " has changes that "
-        + "this transaction cannot commit: write to an independent factory through its own "
-        + "transaction manager, or detach the entity";
-    policy.refuseOrWarn(LoadedEntities.class, new InvalidDataAccessApiUsageException(message));
   }
 
   /** A session can outlive the transaction, and Hibernate cannot remove a listener. */

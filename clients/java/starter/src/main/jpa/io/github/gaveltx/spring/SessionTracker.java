@@ -4,12 +4,10 @@ import io.github.gaveltx.Part;
 import io.github.gaveltx.jta.GavelJta;
 import io.github.gaveltx.jta.GavelJtaPlatform;
 import io.github.gaveltx.spring.JpaFactories.Factory;
-import io.github.gaveltx.spring.JpaFactories.Mode;
 import jakarta.persistence.EntityManagerFactory;
 import jakarta.transaction.Status;
 import java.lang.reflect.Method;
 import java.util.Map;
-import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.hibernate.SessionFactory;
@@ -19,7 +17,6 @@ import org.hibernate.engine.transaction.jta.platform.spi.JtaPlatform;
 import org.hibernate.event.service.spi.EventListenerRegistry;
 import org.hibernate.event.spi.EventType;
 import org.hibernate.event.spi.MergeEvent;
-import org.hibernate.resource.transaction.spi.TransactionCoordinator;
 import org.hibernate.resource.transaction.spi.TransactionCoordinatorBuilder;
 import org.hibernate.service.ServiceRegistry;
 import org.springframework.aop.framework.ProxyFactory;
@@ -36,20 +33,11 @@ final class SessionTracker {
     }
   };
 
-  /**
-   * Identifies the sessions that a {@link HibernateSession} or a second manager commits, also in
-   * suspended transactions. The temporary sessions of Envers share their parent's coordinator.
-   */
-  final Set<TransactionCoordinator> managed = ConcurrentHashMap.newKeySet();
-
   private final GavelJta jta;
-  private final Policy policy;
-  private final Map<SessionFactory, Mode> modes = new ConcurrentHashMap<>();
   private final Map<SessionFactory, Factory> factories = new ConcurrentHashMap<>();
 
-  SessionTracker(GavelJta jta, Policy policy) {
+  SessionTracker(GavelJta jta) {
     this.jta = jta;
-    this.policy = policy;
   }
 
   Object newPlatform() {
@@ -76,30 +64,41 @@ final class SessionTracker {
         : null;
   }
 
-  /** Returns the mode of a factory. The first call adds the listeners. */
-  Mode track(String name, EntityManagerFactory factory) {
+  /** Returns what the application must change, or null if the factory is in gavel's JTA mode. */
+  String findCure(EntityManagerFactory factory) {
     SessionFactoryImplementor hibernate = findHibernate(factory);
-    return hibernate == null ? Mode.UNSUPPORTED : modes.computeIfAbsent(hibernate, key -> {
-      var tracked = new Factory(name, factory, readMode(hibernate.getServiceRegistry()));
-      registerFactory(hibernate, tracked);
-      return tracked.mode();
-    });
-  }
-
-  /** Tracks the changes outside the factory's own transactions, which Spring never flushes. */
-  void trackIndependent(String name, EntityManagerFactory factory) {
-    SessionFactoryImplementor hibernate = findHibernate(factory);
-    if (hibernate != null && !factories.containsKey(hibernate)) {
-      registerFactory(hibernate, new Factory(name, factory, Mode.INDEPENDENT));
+    if (hibernate == null) {
+      return "use Hibernate";
     }
+    Factory known = factories.get(hibernate);
+    if (known != null && !known.isIndependent()) {
+      return null;
+    }
+    ServiceRegistry services = hibernate.getServiceRegistry();
+    if (!services.requireService(TransactionCoordinatorBuilder.class).isJta()) {
+      return "call setJtaDataSource before the factory is initialized";
+    }
+    return services.requireService(JtaPlatform.class).retrieveUserTransaction() == jta
+        ? null
+        : "remove its other JTA platform";
   }
 
-  /** A routing factory can stop being independent, and Hibernate rejects a second listener. */
-  private void registerFactory(SessionFactoryImplementor hibernate, Factory factory) {
-    HibernateEvents.checkPresent(HibernateEvents.listInstalled());
-    if (factories.put(hibernate, factory) == null) {
-      addListeners(hibernate, true);
-      addListeners(hibernate, false);
+  /**
+   * The first call adds the listeners. Of an independent factory, they track the changes outside
+   * its own transactions, which Spring never flushes. A routing factory can stop being independent.
+   */
+  void track(Factory factory) {
+    SessionFactoryImplementor hibernate = findHibernate(factory.bean());
+    if (hibernate == null) {
+      return;
+    }
+    Factory known = factories.get(hibernate);
+    if (known == null || known.isIndependent() && !factory.isIndependent()) {
+      HibernateEvents.checkPresent(HibernateEvents.listInstalled());
+      if (factories.put(hibernate, factory) == null) { // Hibernate rejects a second listener.
+        addListeners(hibernate, true);
+        addListeners(hibernate, false);
+      }
     }
   }
 
@@ -123,15 +122,6 @@ final class SessionTracker {
     }
   }
 
-  private Mode readMode(ServiceRegistry services) {
-    if (!services.requireService(TransactionCoordinatorBuilder.class).isJta()) {
-      return Mode.RESOURCE_LOCAL;
-    }
-    return services.requireService(JtaPlatform.class).retrieveUserTransaction() == jta
-        ? Mode.JTA
-        : Mode.UNSUPPORTED;
-  }
-
   @SuppressWarnings("unchecked") // Hibernate 6 returns a raw class.
   private static <T> void appendListener(
       EventListenerRegistry registry, EventType<T> event, MethodInterceptor listener) {
@@ -143,11 +133,10 @@ final class SessionTracker {
       Factory factory, SessionImplementor session, Object event, boolean isWrite) {
     int status = jta.getStatus();
     // A rollback to a savepoint can make a marked transaction active again.
-    if (status != Status.STATUS_ACTIVE && status != Status.STATUS_MARKED_ROLLBACK
-        || managed.contains(session.getTransactionCoordinator())) {
+    if (status != Status.STATUS_ACTIVE && status != Status.STATUS_MARKED_ROLLBACK) {
       return;
     }
-    if (factory.mode() != Mode.INDEPENDENT || isWrite && !session.isTransactionInProgress()) {
+    if (!factory.isIndependent() || isWrite && !session.isTransactionInProgress()) {
       current().add(factory, session);
     } else if (!session.isTransactionInProgress()) {
       loadedEntities().watch(session);
@@ -159,7 +148,7 @@ final class SessionTracker {
   private LoadedEntities loadedEntities() {
     LoadedEntities entities = (LoadedEntities) jta.getResource(LoadedEntities.class);
     if (entities == null) {
-      entities = new LoadedEntities(policy);
+      entities = new LoadedEntities();
       jta.putResource(LoadedEntities.class, entities);
       jta.registerInterposedSynchronization(entities);
     }

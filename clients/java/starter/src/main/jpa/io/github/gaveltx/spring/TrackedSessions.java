@@ -3,7 +3,6 @@ package io.github.gaveltx.spring;
 import io.github.gaveltx.jta.EnlistingDataSource;
 import io.github.gaveltx.jta.GavelJta;
 import io.github.gaveltx.spring.JpaFactories.Factory;
-import io.github.gaveltx.spring.JpaFactories.Mode;
 import jakarta.persistence.EntityManager;
 import jakarta.transaction.Status;
 import jakarta.transaction.Synchronization;
@@ -21,9 +20,9 @@ import org.hibernate.event.spi.EventSource;
 import org.springframework.dao.InvalidDataAccessApiUsageException;
 
 /**
- * The sessions of one transaction that the starter has not opened. In JTA mode, Hibernate flushes
- * them at the commit, but knows nothing of savepoints. In other modes nothing flushes them, so an
- * unwritten change prevents the commit.
+ * The sessions of one transaction. Hibernate flushes them at the commit, but knows nothing of
+ * savepoints. Nothing flushes the session of an independent factory, so its unwritten change
+ * prevents the commit.
  */
 final class TrackedSessions {
   private final GavelJta jta;
@@ -44,13 +43,13 @@ final class TrackedSessions {
     Entry entry = new Entry(factory, session);
     entries.put(session, entry);
     jta.registerInterposedSynchronization(entry);
-    if (factory.mode() != Mode.JTA) {
+    if (factory.isIndependent()) {
       session.addEventListeners(entry);
     }
   }
 
   private synchronized List<EventSource> listJoined() {
-    return entries.values().stream().filter(entry -> entry.factory.mode() == Mode.JTA)
+    return entries.values().stream().filter(entry -> !entry.factory.isIndependent())
         .map(entry -> entry.session).filter(s -> s.isOpen() && s.isJoinedToTransaction()).toList();
   }
 
@@ -74,12 +73,12 @@ final class TrackedSessions {
   /** A closed session still flushes at the commit, so it could write the undone changes. */
   synchronized boolean surviveSavepointRollback() {
     cacheIsSuspect = true;
-    return entries.values().stream().allMatch(entry -> entry.factory.mode() != Mode.JTA
+    return entries.values().stream().allMatch(entry -> entry.factory.isIndependent()
         || entry.session.isOpen() && isEmpty(entry.session));
   }
 
   /** A session without entities is dirty if it has yet to delete an unloaded reference. */
-  static boolean isEmpty(SessionImplementor session) {
+  private static boolean isEmpty(SessionImplementor session) {
     return session.getStatistics().getEntityCount() == 0 && !session.isDirty();
   }
 
@@ -98,11 +97,9 @@ final class TrackedSessions {
       this.session = (EventSource) session;
     }
 
-    /** Envers and forced version increments write when the session's own transaction commits. */
     private boolean hasUnwrittenChanges() {
-      return factory.mode() != Mode.JTA && session.isOpen()
-          && session.getHibernateFlushMode() != FlushMode.MANUAL
-          && (session.isDirty() || session.getActionQueue().hasBeforeTransactionActions());
+      return factory.isIndependent() && session.isOpen()
+          && session.getHibernateFlushMode() != FlushMode.MANUAL && session.isDirty();
     }
 
     /** Returns the resource that would get the next statement, or null. */
@@ -127,17 +124,15 @@ final class TrackedSessions {
       }
       if (closedWithChanges || hasUnwrittenChanges()) {
         throw new InvalidDataAccessApiUsageException("an EntityManager of " + factory.name()
-            + " has changes that would not commit with this transaction: "
-            + (factory.mode() == Mode.INDEPENDENT
-                ? "write to an independent factory through its own transaction manager"
-                : JpaFactories.USE_JTA));
+            + " has changes that would not commit with this transaction: write to an independent "
+            + "factory through its own transaction manager");
       }
     }
 
     @Override
     public void afterCompletion(int status) {
       completed = true;
-      if (factory.mode() == Mode.JTA && (cacheIsSuspect || status == Status.STATUS_UNKNOWN)) {
+      if (!factory.isIndependent() && (cacheIsSuspect || status == Status.STATUS_UNKNOWN)) {
         factory.bean().unwrap(SessionFactory.class).getCache().evictAllRegions();
       }
     }

@@ -1,1 +1,0 @@
-../../frozen/GavelTransactionManager.java
