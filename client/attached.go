@@ -191,10 +191,6 @@ func (t *transaction) commitAttached(
 	for _, a := range all {
 		r.Attached = append(r.Attached, a.branchNo)
 	}
-	if r.Ack == txn.AckApplied {
-		// An older standby ignores Attached, and would wait for branches that it cannot finish.
-		r.Ack, r.Plan = txn.AckDecided, txn.PlanClassic
-	}
 	result, err := t.client.askForRelease(ctx, func() (txn.Result, error) {
 		return t.client.decider.Commit(ctx, r)
 	})

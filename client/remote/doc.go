@@ -18,7 +18,7 @@
 // being sent. A call whose context ends returns at once, and the coordinator is informed. If the
 // stream breaks, the effect of every call on it is unknown, as if each response had been lost; the
 // next call opens another stream. The coordinator sometimes asks the client to open a new stream;
-// no call is lost then. Calls are sent separately to a coordinator that is too old for sessions, if
+// no call is lost then. Calls are sent separately through a proxy that does not support streams, if
 // they are too large for a shared message, and with [WithSingleCalls].
 //
 // # Prefetched transactions

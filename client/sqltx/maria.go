@@ -18,7 +18,6 @@ import (
 	"github.com/gavel-tx/gavel/client/internal/xa"
 	"github.com/gavel-tx/gavel/internal/mysql/rowwatch"
 	"github.com/gavel-tx/gavel/internal/mysql/xabranch"
-	"github.com/gavel-tx/gavel/internal/mysql/xahooks"
 	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -33,7 +32,6 @@ type mariaSession struct {
 	// proxyPool is a pool whose only connection is proxy.
 	proxyPool *sql.DB
 	xa        *xabranch.Branch
-	hooks     *xahooks.Hooks
 	readOnly  bool
 	grant     xa.Grant
 	// delegate is set if xa belongs to a delegate.
@@ -61,19 +59,17 @@ func beginMaria(
 		return nil, err
 	}
 	var b *xabranch.Branch
-	hooks := &xahooks.Hooks{}
-	beginCtx := xahooks.NewContext(ctx, hooks)
-	d, err := beginDelegate(beginCtx, db, conn, o)
+	d, err := beginDelegate(ctx, db, conn, o)
 	if d != nil {
 		b = d.Branch
 	} else if err == nil {
-		b, err = beginXA(beginCtx, db, conn, &o)
+		b, err = beginXA(ctx, db, conn, &o)
 	}
 	if err != nil {
 		return nil, err
 	}
 	s := &mariaSession{db: db, conn: conn, proxy: newProxyConn(conn), xa: b, readOnly: o.ReadOnly,
-		hooks: hooks, delegate: d, grant: o.grant, ctx: context.WithoutCancel(ctx)}
+		delegate: d, grant: o.grant, ctx: context.WithoutCancel(ctx)}
 	s.seat = lockwatch.Seat{Resource: db.resource, Session: uint32(b.Session()), Since: time.Now(),
 		Cancel: s.cancelStatement}
 	s.proxyPool = sql.OpenDB(staticConnector{conn: s.proxy})
@@ -163,22 +159,22 @@ func (s *mariaSession) admitStatement(ctx context.Context, text string) error {
 	if err := s.judgeError(ctx); err != nil {
 		return fmt.Errorf("sqltx: an earlier error has ended the transaction: %w", err)
 	}
-	if err := s.runHook(ctx, text, s.hooks.OverrideChecks); err != nil {
+	if err := s.runGuard(ctx, text, s.xa.OverrideChecks); err != nil {
 		return err
 	}
 	if err := s.admitToBranch(ctx, text); err != nil {
 		return err
 	}
-	return s.runHook(ctx, text, s.hooks.GuardChecks)
+	return s.runGuard(ctx, text, s.xa.GuardChecks)
 }
 
-// runHook fails the branch after an error.
-func (s *mariaSession) runHook(
-	ctx context.Context, text string, hook func(context.Context, string) error,
+// runGuard fails the branch after an error.
+func (s *mariaSession) runGuard(
+	ctx context.Context, text string, guard func(context.Context, string) error,
 ) error {
 	ctx, end := s.proxy.withStop(ctx)
 	defer end()
-	if err := hook(ctx, text); err != nil {
+	if err := guard(ctx, text); err != nil {
 		s.xa.Fail(err)
 		return err
 	}

@@ -110,7 +110,7 @@ func (s *mariaSession) admitToDelegate(ctx context.Context, text string) (err er
 // readsLastResult reports whether text may read a value that the pending check would replace.
 func (s *mariaSession) readsLastResult(text string) bool {
 	return containsWord(text, "ROW_COUNT", "DIAGNOSTICS") ||
-		!s.hooks.HasCallGuard() && containsWord(text, "FOUND_ROWS")
+		!s.delegate.HasCallGuard() && containsWord(text, "FOUND_ROWS")
 }
 
 // checkCalls runs a delegate's pending check, if there is one.
@@ -140,7 +140,7 @@ func (s *mariaSession) checkGuard(ctx context.Context) error {
 		return nil
 	}
 	err = s.checkCalls(ctx)
-	if d.mayHaveCommitted.Load() || !s.hooks.ExplainsLostGuard(s.statementError()) {
+	if d.mayHaveCommitted.Load() || !d.ExplainsLostGuard(s.statementError()) {
 		d.mayHaveCommitted.Store(true)
 		return errors.Join(errGuardLost, err)
 	}

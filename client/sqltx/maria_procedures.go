@@ -61,7 +61,7 @@ func (s *mariaSession) judgeBeforeEnd(ctx context.Context) error {
 func (s *mariaSession) readBoundaries(ctx context.Context) (string, error) {
 	ctx, end := s.proxy.withStop(ctx)
 	defer end()
-	rows, err := s.conn.QueryContext(ctx, s.hooks.CountEndsSQL)
+	rows, err := s.conn.QueryContext(ctx, xabranch.CountEndsSQL)
 	if err != nil {
 		return "", fmt.Errorf("sqltx: read the session's counters: %w", err)
 	}

@@ -62,7 +62,9 @@ func (p *Peers) Intercept(
 ) error {
 	ctx := stream.Context()
 	if addr := readHeader(ctx, Header); addr != "" {
-		defer p.addWatch(addr, readHeader(ctx, uptimeHeader))()
+		if uptime, err := time.ParseDuration(readHeader(ctx, uptimeHeader)); err == nil {
+			defer p.addWatch(addr, uptime)()
+		}
 	} else if addr := readHeader(ctx, stopHeader); addr != "" {
 		p.recordStop(addr)
 	}
@@ -76,15 +78,11 @@ func readHeader(ctx context.Context, name string) string {
 	return ""
 }
 
-func (p *Peers) addWatch(addr, uptime string) (remove func()) {
+func (p *Peers) addWatch(addr string, uptime time.Duration) (remove func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	age, err := time.ParseDuration(uptime)
-	hasUptime := err == nil
 	if p.standbys[addr] == nil {
-		if hasUptime {
-			p.removeReplacedLocked(time.Now().Add(-age))
-		}
+		p.removeReplacedLocked(time.Now().Add(-uptime))
 		if len(p.standbys) >= maxPeers {
 			p.removeReplacedLocked(time.Now())
 		}
@@ -95,7 +93,7 @@ func (p *Peers) addWatch(addr, uptime string) (remove func()) {
 	}
 	s := p.standbys[addr]
 	s.watches++
-	s.isExpected = hasUptime
+	s.isExpected = true
 	return func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()

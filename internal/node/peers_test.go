@@ -23,8 +23,6 @@ func TestPeersReportOnlyLostStandbys(t *testing.T) {
 		"stopped":              {"start a, end a, stop a", ""},
 		"stop arrives first":   {"start a, stop a, end a", ""},
 		"killed after upgrade": {"start a, end a, stop a, start a, end a", "a"},
-		"older version":        {"older a, end a", ""},
-		"downgraded":           {"start a, end a, older a", ""},
 		"resumed":              {"start a, end a, connect a", ""},
 		"old call ends late":   {"start a, start a, end a", ""},
 		"replaced":             {"start a, end a, start b", ""},
@@ -55,7 +53,7 @@ func TestPeersReportOnlyLostStandbys(t *testing.T) {
 
 func playEvents(events string) *Peers {
 	p, ends := NewPeers(), map[string]func(){}
-	uptimes := map[string]string{"start": "0s", "connect": "1h", "older": ""}
+	uptimes := map[string]time.Duration{"start": 0, "connect": time.Hour}
 	for event := range strings.SplitSeq(events, ", ") {
 		<-time.After(time.Millisecond)
 		switch verb, addr, _ := strings.Cut(event, " "); verb {
@@ -77,8 +75,8 @@ func playEvents(events string) *Peers {
 func TestAbsentPeersMakeRoomAtTheLimit(t *testing.T) {
 	p := NewPeers()
 	for i := range 2 * maxPeers {
-		p.addWatch(fmt.Sprint("absent", i), "")()
-		p.addWatch(fmt.Sprint("present", i), "")
+		p.addWatch(fmt.Sprint("absent", i), time.Hour)()
+		p.addWatch(fmt.Sprint("present", i), time.Hour)
 	}
 	if got := p.ListStandbys(); len(got) != maxPeers || len(p.standbys) != maxPeers {
 		t.Errorf("%d peers, of which these are present: %v", len(p.standbys), got)

@@ -37,17 +37,3 @@ func TestFactsSayWhatCannotBeFound(t *testing.T) {
 		}
 	}
 }
-
-// TestTracksGiveWorkItsTime: an older coordinator reports work from 0 that lasts into the prepare.
-func TestTracksGiveWorkItsTime(t *testing.T) {
-	const ms = time.Millisecond
-	tracks := diagnosis.Tracks(txn.Details{
-		Result: txn.Result{Branches: []txn.BranchStatus{{Branch: 1, Resource: "a"},
-			{Branch: 2, Resource: "b"}}},
-		Steps: []txn.Step{{Kind: txn.StepWork, Branch: 1, Took: 207 * ms},
-			{Kind: txn.StepPrepare, Branch: 1, Start: 106 * ms, Took: ms}}})
-	if len(tracks) != 2 || tracks[1].Name != "b" || tracks[0].Steps[0].Start != -101*ms ||
-		tracks[0].Steps[0].Took != 207*ms {
-		t.Errorf("%+v", tracks)
-	}
-}

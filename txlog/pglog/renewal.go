@@ -2,7 +2,6 @@ package pglog
 
 import (
 	"context"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -15,7 +14,7 @@ import (
 const (
 	lockLeaseSQL = `SELECT CASE WHEN $1::bigint <> 0 THEN pg_advisory_unlock($1) END,
 		CASE WHEN pg_try_advisory_lock($2::bigint) THEN $2 ELSE 0 END`
-	readLeaseSQL = `SELECT e.value, l.expires, NOT pg_try_advisory_xact_lock_shared(l.id)
+	readLeaseSQL = `SELECT e.value, l.id, NOT pg_try_advisory_xact_lock_shared(l.id)
 		FROM gavel.log_head h JOIN gavel.log_entry e ON e.log = h.id
 			JOIN gavel.log_lease l ON l.id = e.lease
 		WHERE h.name = $1 AND e.key = $5 AND l.expires > clock_timestamp() AND ` + isCurrentSQL
@@ -30,25 +29,19 @@ func (s *session) queueLeaseLock(b *pgx.Batch, lease int64) {
 	}
 }
 
-// leaseRow is a key with a lease, as read by one backend.
+// leaseRow is a key with a lease.
 type leaseRow struct {
 	isFound, isLocked bool
 	value             []byte
-	expires           time.Time
-	backend           string
 }
 
 // ReadIfRenewed returns the value of a key once its lease's holder is seen to run, or nil if the
 // key is missing or expires. See [etcdlog.Store.Owner].
 func (k kv) ReadIfRenewed(ctx context.Context, key string, _ etcdlog.Range) ([]byte, error) {
 	var last leaseRow
-	err := pause.Until(ctx, pollInterval, func() (bool, error) {
-		now, err := k.c.readLease(ctx, key)
-		// Version 0.3.0 takes no lock, so a change of the expiry also counts. One backend must see
-		// the change, because a newer copy may have replaced the server between two sessions.
-		isRenewed := now.backend == last.backend && !now.expires.Equal(last.expires)
-		last = now
-		return !now.isFound || now.isLocked || isRenewed, err
+	err := pause.Until(ctx, pollInterval, func() (_ bool, err error) {
+		last, err = k.c.readLease(ctx, key)
+		return !last.isFound || last.isLocked, err
 	})
 	if err != nil {
 		return nil, err
@@ -58,11 +51,14 @@ func (k kv) ReadIfRenewed(ctx context.Context, key string, _ etcdlog.Range) ([]b
 
 func (c *Client) readLease(ctx context.Context, key string) (leaseRow, error) {
 	return withSession(ctx, c.hints, func(ctx context.Context, s *session) (leaseRow, error) {
-		r := leaseRow{backend: s.backend}
+		var r leaseRow
+		var lease int64
 		var b pgx.Batch
 		c.queueWithServer(&b, s, readLeaseSQL, []byte(key)).
-			QueryRow(scanOptional(&r.isFound, &r.value, &r.expires, &r.isLocked))
+			QueryRow(scanOptional(&r.isFound, &r.value, &lease, &r.isLocked))
 		err := s.commitBatch(ctx, &b)
+		// A session's own lock does not conflict with its attempt.
+		r.isLocked = r.isLocked || lease == s.lockedLease
 		return r, err
 	})
 }

@@ -11,9 +11,7 @@ import (
 	"github.com/gavel-tx/gavel/txlog/pglog"
 )
 
-// TestOwnerWithoutLeaseLockIsFound: a client cannot see its own lock, so it depends on a renewal,
-// as it does with an owner of version 0.3.0.
-func TestOwnerWithoutLeaseLockIsFound(t *testing.T) {
+func TestOwnerFindsItself(t *testing.T) {
 	t.Parallel()
 	store := initLog(t, pglog.Config{DSN: dsnOf(newDatabase(t, "renewal"))}, false).Store()
 	store.Address = "here"

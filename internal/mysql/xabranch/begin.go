@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/gavel-tx/gavel/internal/mysql/branchsql"
-	"github.com/gavel-tx/gavel/internal/mysql/xahooks"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -87,9 +86,6 @@ func beginOrdinary() []string {
 }
 
 func start(ctx context.Context, b *Branch, o BeginOptions, statements ...string) (*Branch, error) {
-	hooks := xahooks.From(ctx)
-	hooks.OverrideChecks, hooks.GuardChecks = b.overrideChecks, b.guardChecks
-	hooks.CountEndsSQL = branchsql.CountEnds
 	setting, err := o.setTransactionSQL()
 	if err != nil {
 		return nil, err

@@ -33,7 +33,7 @@ func (b *Branch) execWithChecks(ctx context.Context, statement string) error {
 		return err
 	}
 	b.bulk.needsOverride = true
-	if err := b.overrideChecks(ctx, statement); err != nil {
+	if err := b.OverrideChecks(ctx, statement); err != nil {
 		return err
 	}
 	return exec(ctx, b.conn, statement)
@@ -41,14 +41,15 @@ func (b *Branch) execWithChecks(ctx context.Context, statement string) error {
 
 // admitText must precede each text of the application.
 func (b *Branch) admitText(ctx context.Context, text string) error {
-	if err := b.overrideChecks(ctx, text); err != nil {
+	if err := b.OverrideChecks(ctx, text); err != nil {
 		return err
 	}
-	return b.guardChecks(ctx, text)
+	return b.GuardChecks(ctx, text)
 }
 
-// overrideChecks turns unique_checks on, if an earlier text may have turned it off.
-func (b *Branch) overrideChecks(ctx context.Context, text string) error {
+// OverrideChecks turns unique_checks on, if an earlier text may have turned it off. It must
+// precede each text of the application, and a delegate's WatchCall.
+func (b *Branch) OverrideChecks(ctx context.Context, text string) error {
 	if !b.bulk.needsOverride || needsRowCount(b.place.scanText(text).statements) {
 		return nil
 	}
@@ -59,8 +60,9 @@ func (b *Branch) overrideChecks(ctx context.Context, text string) error {
 	return nil
 }
 
-// guardChecks prepares for a text that may set unique_checks.
-func (b *Branch) guardChecks(ctx context.Context, text string) error {
+// GuardChecks prepares for a text that may set unique_checks, so MariaDB does not insert in bulk.
+// It must follow OverrideChecks, and the check that a delegate's WatchCall has returned.
+func (b *Branch) GuardChecks(ctx context.Context, text string) error {
 	if !b.place.MariaDB() {
 		return nil
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/gavel-tx/gavel/internal/mysql/branchsql"
 	"github.com/gavel-tx/gavel/internal/mysql/rowwatch"
-	"github.com/gavel-tx/gavel/internal/mysql/xahooks"
 	"github.com/gavel-tx/gavel/txn"
 )
 
@@ -49,10 +48,7 @@ func BeginDelegate(
 	if _, err := start(ctx, b, o, beginOrdinary()...); err != nil {
 		return nil, err
 	}
-	d, hooks := &Delegate{Branch: b, cache: o.Cache}, xahooks.From(ctx)
-	hooks.HasCallGuard = func() bool { return d.hasCallGuard }
-	hooks.ExplainsLostGuard = d.explainsLostGuard
-	return d, nil
+	return &Delegate{Branch: b, cache: o.Cache}, nil
 }
 
 // identifyDelegate fills the cache, so a following [Begin] sends no further query.
@@ -131,8 +127,15 @@ func (d *Delegate) CheckGuard(ctx context.Context) (isOpen bool, err error) {
 	return d.hasPassedGuard, err
 }
 
-// explainsLostGuard implements xahooks.Hooks.
-func (d *Delegate) explainsLostGuard(statementErr error) bool {
+// HasCallGuard reports whether the last WatchCall has set its savepoint. MariaDB refuses savepoints
+// once the transaction has used an Aria table. The check then reads the session's counters, which
+// replaces FOUND_ROWS().
+func (d *Delegate) HasCallGuard() bool { return d.hasCallGuard }
+
+// ExplainsLostGuard reports whether a rollback by the server explains that CheckGuard has found no
+// guard. statementErr is the error of the application's last statement, or nil. Without such an
+// explanation, any statement may have committed.
+func (d *Delegate) ExplainsLostGuard(statementErr error) bool {
 	n := Number(statementErr)
 	return d.mayBeRolledBackByCall || slices.Contains(branchsql.Fatal, n) ||
 		slices.Contains(branchsql.Conflicts, n)

@@ -9,8 +9,9 @@ import (
 )
 
 // CountEndsSQL returns the session's counters, as name and value, of statements that XA refuses. A
-// refused statement counts even if a procedure's handler has hidden its error.
-const CountEndsSQL = branchsql.SelectEnds
+// refused statement counts even if a procedure's handler has hidden its error. The query also lets
+// the branch notice a procedure's bulk insert.
+const CountEndsSQL = branchsql.CountEnds
 
 // maxPlainHead is the length after which the rest of a plain statement is not copied.
 const maxPlainHead = 1024

@@ -1,7 +1,6 @@
 package diagnosis
 
 import (
-	"slices"
 
 	"github.com/gavel-tx/gavel/txn"
 )
@@ -46,12 +45,6 @@ func stepsOf(d txn.Details, no txn.BranchNo) (all []txn.Step) {
 			continue
 		}
 		all = append(all, s)
-	}
-	// Work ends where the prepare begins. Older coordinators let it start at 0 at the earliest.
-	work := slices.IndexFunc(all, func(s txn.Step) bool { return s.Kind == txn.StepWork })
-	prepare := slices.IndexFunc(all, func(s txn.Step) bool { return s.Kind == txn.StepPrepare })
-	if work >= 0 && work < prepare {
-		all[work].Start = min(all[work].Start, all[prepare].Start-all[work].Took)
 	}
 	return all
 }

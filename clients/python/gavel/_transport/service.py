@@ -157,9 +157,7 @@ class TransactionService:
         self, id: str, votes: list[Vote], prefetch: BeginRequest | None, has_calls: bool, attached: list[int]
     ) -> dict[str, Any]:
         """Is `commit` with attached branches. Returns {} after a final refusal, and after the outcome timeout."""
-        # With this level and plan, a coordinator that ignores the numbers also responds at once.
-        request = _build_commit(id, votes, has_calls)
-        request.update(attached=attached, ackLevel="ACK_LEVEL_DECIDED", plan="PLAN_CLASSIC")
+        request = {**_build_commit(id, votes, has_calls), "attached": attached}
         timeouts = Timeouts(_APPLY_WAIT + _MARGIN, self._patience, self._patience)
         try:
             return dict(self._send_commit(request, timeouts, prefetch)["transaction"])

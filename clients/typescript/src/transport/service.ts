@@ -259,8 +259,7 @@ export class Service {
 
   /** Is `commit` for a transaction with attached branches. Returns undefined after a final refusal, or when the patience is over. */
   async decide(id: string, votes: Votes, nextBegin: string | undefined, complete: boolean, attached: number[]): Promise<TransactionAnswer | undefined> {
-    // With this level and plan, a coordinator that ignores the numbers also responds at once.
-    const request = { ...buildCommit(id, votes, complete), attached, ackLevel: "ACK_LEVEL_DECIDED", plan: "PLAN_CLASSIC" };
+    const request = { ...buildCommit(id, votes, complete), attached };
     try {
       return (await this.#sendCommit(request, this.#patience, nextBegin)).transaction;
     } catch (error) {

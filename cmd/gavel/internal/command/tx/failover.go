@@ -40,8 +40,7 @@ type failoverReport struct {
 	Unproven []txn.ID `json:"unproven_transaction_ids"`
 	// InDoubt counts the other transactions for which the delegate has not answered yet.
 	InDoubt int `json:"in_doubt"`
-	// Uncovered counts the other heuristic transactions with a branch at the resource. A
-	// coordinator before 0.8.0 does not say which ones lack their marker, so they all count here.
+	// Uncovered counts the other heuristic transactions with a branch at the resource.
 	Uncovered int `json:"uncovered"`
 }
 
