@@ -35,6 +35,7 @@ type DB struct {
 	fences         *postgres.Fences
 	watchers       serializable.Watchers
 	catalog        pglocal.Catalog
+	prepareHook    prepareHook
 	// replicas serve reads in round-robin order.
 	replicas    []*DB
 	nextReplica atomic.Uint32
@@ -68,7 +69,7 @@ func AllowAutocommit() Option { return func(db *DB) { db.autocommit = true } }
 // still owns the pool, which needs one connection for each concurrent transaction.
 func New(resource string, pool *pgxpool.Pool, opts ...Option) *DB {
 	db := &DB{resource: resource, pool: pool, extraConn: make(postgres.Extra, 1),
-		fences: &postgres.Fences{}}
+		fences: &postgres.Fences{}, prepareHook: findPrepareHook(pool)}
 	db.replicaTimeout = replicaTimeout
 	for _, o := range opts {
 		o(db)
@@ -170,6 +171,11 @@ func (db *DB) Tx(ctx context.Context) (pgx.Tx, error) {
 	if err := b.Barrier.Await(ctx); err != nil {
 		return nil, err
 	}
+	if loan, err := b.repeatPrepareHook(ctx); err != nil {
+		return nil, err
+	} else if loan != nil {
+		loan.End()
+	}
 	if b.pgxTx() == nil {
 		if err := b.acquireFor(ctx, &helpers.Statement{IsCommand: true}); err != nil {
 			return nil, err
@@ -195,9 +201,17 @@ func (db *DB) joinBranch(ctx context.Context) (*branch, error) {
 // openBranch takes a connection of the pool for a branch. Nothing is sent on it before the branch's
 // first statement.
 func (db *DB) openBranch(ctx context.Context, o client.OpenOptions) (client.Branch, error) {
+	var inputs *hookInputs
+	acquire := db.acquireConn
+	if db.prepareHook != nil {
+		inputs = &hookInputs{}
+		acquire = func(ctx context.Context) (*pgxpool.Conn, error) {
+			return db.acquireConn(recordingContext{ctx, inputs})
+		}
+	}
 	conn, err := branches.Take(ctx, branches.Pool[*pgxpool.Conn]{
 		Key: db.pool, Resource: db.resource,
-		Get: db.acquireConn, Load: db.poolUsage, Setting: "MaxConns"})
+		Get: acquire, Load: db.poolUsage, Setting: "MaxConns"})
 	if err != nil {
 		return nil, fmt.Errorf("pgxtx: %s: get a connection: %w", db.resource, err)
 	}
@@ -208,7 +222,7 @@ func (db *DB) openBranch(ctx context.Context, o client.OpenOptions) (client.Bran
 			db.resource, err)
 	}
 	b := newBranch(ctx, db, conn, mode)
-	b.Barrier = o.Barrier
+	b.Barrier, b.hookInputs = o.Barrier, inputs
 	b.beginOpts = pgbranch.BeginOptions{Isolation: pgbranch.Isolation(o.Level),
 		ReadOnly: o.ReadOnly || db.readOnly, IdleTimeout: o.IdleTimeout, ID: o.ID,
 		Fence: pgbranch.NewFence(client.LockTokens(ctx)).GrantedBy(client.LockLog(ctx))}

@@ -40,7 +40,11 @@ func (db *DB) BeginTx(ctx context.Context, o pgx.TxOptions) (pgx.Tx, error) {
 	if err != nil {
 		return nil, err
 	}
-	inner, err := b.helpers.Begin(ctx, helpers.Sender{})
+	loan, err := b.repeatPrepareHook(ctx)
+	if err != nil {
+		return nil, err
+	}
+	inner, err := b.helpers.BeginOnLoan(ctx, loan)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,14 @@ var helperMutants = []mutant{{
 		{"S4", "TestLocalSettingEndsWithItsInnerTransaction", `the tenant is "a"`},
 	},
 }, {
+	name:  "GO_KEEPS_FIRST_TENANT",
+	fault: "runs a pool's PrepareConn only for the first context",
+	edits: []edit{{"client/pgxtx/prepare_conn.go", `if b.hookInputs == nil ||`,
+		`if mutant.On() || b.hookInputs == nil ||`}},
+	tests: []test{
+		{"S4", "TestEachCallHasTheTenantOfItsContext", `the tenant is "a", want "b"`},
+	},
+}, {
 	name:  "GO_KEEPS_UNDONE_SETTING",
 	fault: "keeps a session-wide value after ROLLBACK TO",
 	edits: []edit{{"internal/postgres/pglocal/senders.go", `past.undo(name, value)`,
