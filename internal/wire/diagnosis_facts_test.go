@@ -3,7 +3,6 @@ package wire_test
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/gavel-tx/gavel/internal/wire/diagnosis"
 	"github.com/gavel-tx/gavel/txn"

@@ -10,25 +10,6 @@ import (
 	"github.com/gavel-tx/gavel/txn"
 )
 
-// TestFactNoTimeoutEndsOurSessions: version 14 brought idle_session_timeout, and 17
-// transaction_timeout. A role may have any of them.
-func TestFactNoTimeoutEndsOurSessions(t *testing.T) {
-	s := connect(t, srv, "gavel")
-	const timeouts = ` FROM pg_settings WHERE name IN ('idle_in_transaction_session_timeout',
-		'idle_session_timeout', 'transaction_timeout')`
-	s.run("SELECT set_config(name, '3600000', false)" + timeouts)
-	if err := pgbranch.Endless(t.Context(), s.PgConn); err != nil {
-		t.Fatal(err)
-	}
-	want := "0 0"
-	if s.run("SELECT current_setting('server_version_num')::int >= 170000") == "t" {
-		want = "0 0 0"
-	}
-	if got := s.run("SELECT string_agg(setting, ' ')" + timeouts); got != want {
-		t.Errorf("timeouts %q, want %q", got, want)
-	}
-}
-
 // TestFactMembersMayLackSet: from version 16 on, a member of a role may not be allowed to take it.
 // Such a branch is not prepared, and the statement in the reason cures it.
 func TestFactMembersMayLackSet(t *testing.T) {

@@ -163,18 +163,6 @@ func fixSettingsColumn(local bool) string {
 	return `CASE WHEN ` + badSettingsColumn + ` THEN ` + branchsql.EnforceSettings(local) + ` END`
 }
 
-// Endless disables the session's idle and transaction timeouts, overriding the settings of the
-// role, database and server. It skips settings that the server's version lacks.
-func Endless(ctx context.Context, conn *pgconn.PgConn) error {
-	replies, err := sendQueries(ctx, conn, `SELECT pg_catalog.set_config(name, '0', false)
-		FROM pg_catalog.pg_settings WHERE name IN ('idle_session_timeout', 'transaction_timeout',
-			'idle_in_transaction_session_timeout')`)
-	if err != nil {
-		return err
-	}
-	return replies[0].asError()
-}
-
 // Barrier proves that all data visible on the server so far is durable, including on a synchronous
 // standby. It commits a synchronous write, and returns [ErrNotReplicated] if the COMMIT warns. It
 // ignores warnings from the write itself, which occur near XID wraparound.
