@@ -117,6 +117,7 @@ test-race: ## the coordinator, logs, the SDK, adapters, replicas and the relay u
 
 # Some of the parts in scripts/release-parts.txt: make test-release ONLY='faults guides'
 ONLY ?=
+test-release: export GAVEL_REDUCED_MATRIX := 1
 test-release: ## what a release needs in addition to the gate, in parts; a new run skips the parts that have passed
 	@MAKE='$(MAKE)' scripts/test-release scripts/release-parts.txt $(ONLY)
 

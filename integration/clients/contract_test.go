@@ -10,22 +10,25 @@ import (
 // sampledLibraries are in the gate. The soak has all libraries.
 const sampledLibraries = transports + " sqlalchemy-session django typeorm jpa-boot4"
 
+// narrowRows take long, and depend little on the library. The gate runs them with these libraries.
+var narrowRows = map[string]string{"barrier-timeout": "", "barrier-fails": oneOfEach,
+	"barrier-by-default": oneOfEach, "barrier-refuses": oneOfEach,
+	"soft-time-limit": "psycopg django", "plain-timeout": oneOfEach,
+	"unknown-database": transports + " django", "callee-killed": "", "aftermath-slow": "",
+	"pool-in-outage": "psycopg asyncpg sqlalchemy-session pg jdbc"}
+
+func isSampled(l *library, b behaviour) bool {
+	if only, found := narrowRows[b.name]; found {
+		return l.isIn(only)
+	}
+	return l.can(b) && l.isIn(sampledLibraries)
+}
+
 // TestSampledContract runs all behaviours with some libraries of each language. The others are
 // built on the same code.
 func TestSampledContract(t *testing.T) {
 	t.Parallel()
-	// These take long, and depend little on the library.
-	narrow := map[string]string{"barrier-timeout": "", "barrier-fails": oneOfEach,
-		"barrier-by-default": oneOfEach, "barrier-refuses": oneOfEach,
-		"soft-time-limit": "psycopg django", "plain-timeout": oneOfEach,
-		"unknown-database": transports + " django", "callee-killed": "", "aftermath-slow": "",
-		"pool-in-outage": "psycopg asyncpg sqlalchemy-session pg jdbc"}
-	runBehaviours(t, func(l *library, b behaviour) bool {
-		if only, found := narrow[b.name]; found {
-			return l.isIn(only)
-		}
-		return l.can(b) && l.isIn(sampledLibraries)
-	})
+	runBehaviours(t, isSampled)
 }
 
 // runBehaviours runs each behaviour with all of its chosen libraries at the same time. The options

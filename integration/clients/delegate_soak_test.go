@@ -43,10 +43,11 @@ func TestDelegateContract(t *testing.T) {
 				}
 			}
 			rows := append(behaviours(), delegateBehaviours()...)
-			newDelegateWorld(t, layout).runRows(t, rows, func(l *library, b behaviour) bool {
+			isChosen := reduceIfAsked(func(l *library, b behaviour) bool {
 				return l.can(b) && (strings.HasPrefix(b.name, "delegate-") ||
 					l.isIn(sampledLibraries+" pg") && !slices.Contains(omitted, b.name))
 			})
+			newDelegateWorld(t, layout).runRows(t, rows, isChosen)
 		})
 	}
 }

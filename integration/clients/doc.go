@@ -19,7 +19,7 @@
 //
 // A program may also have these settings:
 //
-//	plain_commit   the option of the client
+//	plain_commit   true for the client's default; otherwise the driver turns the option off
 //	pooler         the databases are behind pgbouncer in transaction mode
 //	tls, token     the client's directory of certificates, and its token
 //	token_file     the client gets a function that reads the token from this file

@@ -71,11 +71,11 @@ func TestMarkersContract(t *testing.T) {
 				chosen := r.language.withOnly(r.libraries[i])
 				w := newMixedWorld(t, layout+"+markers")
 				all := append(rows, markerBehaviours()...)
-				w.runRows(t, all, func(l *library, b behaviour) bool {
+				w.runRows(t, all, reduceIfAsked(func(l *library, b behaviour) bool {
 					isUnchecked := w.delegateBank() == bankA && l.isIn("template-boot4 jpa-boot3")
 					return slices.Contains(chosen.libraries, l) && l.can(b) &&
 						(!isUnchecked || !slices.Contains(needsChecksWhileAlone, b.name))
-				})
+				}))
 			})
 		}
 	}

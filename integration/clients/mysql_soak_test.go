@@ -57,11 +57,11 @@ func (r mysqlRun) run(t *testing.T) {
 		t.Run("more", func(t *testing.T) { r.more(t, w) })
 	}
 	t.Run("storm", func(t *testing.T) { stormWithKills(t, w, chosen) })
-	w.runRows(t, mysqlContract(), func(l *library, b behaviour) bool {
+	w.runRows(t, mysqlContract(), reduceIfAsked(func(l *library, b behaviour) bool {
 		return slices.Contains(chosen.libraries, l) && l.can(b) &&
 			!slices.Contains(strings.Fields(r.omitted), b.name) &&
 			(strings.Contains(r.layout, "mariadb") || !strings.HasPrefix(b.name, "attached-"))
-	})
+	}))
 }
 
 // TestAttachedBranchesCommitConcurrently needs two MariaDB servers.

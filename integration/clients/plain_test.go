@@ -62,10 +62,11 @@ func temporaryTable(at string) step {
 
 // plainCommit: PostgreSQL cannot prepare a NOTIFY or a temporary table, so their commit is plain.
 func plainCommit(c *trial) {
+	c.settings.PlainCommit = false
 	var isPrepared atomic.Bool
 	c.intercept("CommitTransaction", func(*exchange) { isPrepared.Store(c.prepared(bankA) != "") })
 	if c.expectDebit(c.attempt(single(c.debit))); !isPrepared.Load() {
-		c.errorf("the commit was plain without the option")
+		c.errorf("the commit was plain although the option forbids that")
 	}
 
 	c.usePlainCommit()

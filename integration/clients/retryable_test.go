@@ -27,6 +27,7 @@ func (c *trial) refuseAsRolledBack(cause txn.Cause) func(*exchange) {
 
 // joinAfterRollback: the cause of the rollback decides whether a late join is retryable.
 func joinAfterRollback(c *trial) {
+	c.settings.PlainCommit = false // Otherwise the late join begins the global transaction.
 	for _, cause := range []txn.Cause{"VOTE_UNKNOWN", "PRESUMED_ABORT", "COORDINATOR_SHUTDOWN",
 		"PREPARE_TIMEOUT", "OVERLOADED", "CLIENT_LOST", "ROLLED_BACK_BY_CLIENT",
 		"TRANSACTION_EXPIRED", "LOCK_LOST"} {

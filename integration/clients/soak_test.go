@@ -3,23 +3,39 @@
 package clients
 
 import (
+	"os"
 	"slices"
 	"testing"
 )
 
+// isMatrixReduced is set by make test-release. make soak runs each row with every library.
+var isMatrixReduced = os.Getenv("GAVEL_REDUCED_MATRIX") != ""
+
+func reduceIfAsked(isChosen func(*library, behaviour) bool) func(*library, behaviour) bool {
+	if isMatrixReduced {
+		return reduceMatrix(isChosen)
+	}
+	return isChosen
+}
+
 // TestContract also compares the page of the libraries with its results.
 func TestContract(t *testing.T) {
 	t.Parallel()
-	runBehaviours(t, (*library).can).checkPage(t)
+	isChosen := reduceIfAsked(func(l *library, b behaviour) bool {
+		return l.can(b) && !slices.Contains(l.has, onlyMySQL)
+	})
+	runBehaviours(t, func(l *library, b behaviour) bool {
+		// The page needs one row of each library for its version.
+		isRepeat := isMatrixReduced && isSampled(l, b) && b.name != "commits"
+		return isChosen(l, b) && !isRepeat
+	}).checkPage(t)
 }
 
-// TestPlainContract checks that plain commit takes no protection from a transaction at two banks.
-func TestPlainContract(t *testing.T) {
+// TestContractWithoutPlainCommit checks the basic rows with the option that turns plain commit off.
+func TestContractWithoutPlainCommit(t *testing.T) {
 	t.Parallel()
-	runBehaviours(t, func(l *library, b behaviour) bool {
-		isSame := func(basic behaviour) bool { return basic.name == b.name }
-		return l.can(b) && slices.ContainsFunc(basicBehaviours(), isSame)
-	}, func(c *trial) { c.settings.PlainCommit = true })
+	newWorld(t).runRows(t, basicBehaviours(), reduceIfAsked((*library).can),
+		func(c *trial) { c.settings.PlainCommit = false })
 }
 
 func TestEveryMutant(t *testing.T) {

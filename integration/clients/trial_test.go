@@ -45,7 +45,7 @@ func (w *world) newTrial(
 	c := &trial{world: w, library: l, driver: driver, front: w.frontOf(l), party: p, limit: limit}
 	c.settings = program{Library: l.name, Coordinators: c.front.urls,
 		PatienceMS: hang.Milliseconds(), ConnectMS: limit.Milliseconds(),
-		Databases: w.locateBanks(w.direct)}
+		Databases: w.locateBanks(w.direct), PlainCommit: true}
 	if l == goLibrary {
 		c.settings.GRPC = w.GRPC()
 	}

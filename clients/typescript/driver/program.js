@@ -69,7 +69,7 @@ export class Program {
     const { library: name, coordinators: url, patience_ms: patience, connect_timeout_ms: connectTimeout, databases } = this.settings;
     const { global_isolation: globalIsolation, plain_commit: plainCommit, tls, token, token_file: file } = this.settings;
     const tokenProvider = file && (() => readFile(file, "utf8"));
-    const options = { url, patience, connectTimeout, globalIsolation, tls, token, tokenProvider, plainCommit: Boolean(plainCommit) };
+    const options = { url, patience, connectTimeout, globalIsolation, tls, token, tokenProvider, ...(plainCommit ? {} : { plainCommit: false }) };
     this.key = [options, file, sources && [name, databases, this.settings.test_mode]];
     this.client = keep(this.key, () => gavel.connect(sources, options));
   }
