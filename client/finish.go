@@ -146,7 +146,7 @@ func (t *transaction) commit(ctx context.Context, entries []*branchEntry) error 
 	t.voters = voters
 	defer detachVoters(voters)
 	if t.settings.isValidated() {
-		t.chooseValidation(ctx, entries, registered)
+		t.chooseValidation(entries, registered)
 	}
 	if registered || t.settings.isValidated() {
 		if a := reviewBranches(callCtx, voters); a != nil {

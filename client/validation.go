@@ -103,17 +103,10 @@ func (c *Client) validateBranch(ctx context.Context, resource, mark string) erro
 }
 
 // chooseValidation lets the branches use marks if possible. Otherwise they use watchers.
-func (t *transaction) chooseValidation(
-	ctx context.Context, entries []*branchEntry, willPrepare bool,
-) {
+func (t *transaction) chooseValidation(entries []*branchEntry, willPrepare bool) {
 	usesMarks := !slices.ContainsFunc(entries, func(e *branchEntry) bool {
 		return !t.client.markSupportAt(e.resource).isUsable.Load()
 	})
-	if usesMarks && willPrepare {
-		// An older coordinator may have taken over since the probe. The commit reports the error.
-		begun, _ := t.registrar.wait(ctx)
-		usesMarks = begun.Validates
-	}
 	for _, e := range entries {
 		var validate func(context.Context, string) error
 		if usesMarks {
@@ -135,7 +128,7 @@ func (t *transaction) findStaleRead(
 	}
 	ctx, cancel := context.WithTimeout(ctx, gracePeriod)
 	defer cancel()
-	t.chooseValidation(ctx, entries, false)
+	t.chooseValidation(entries, false)
 	voters := newVoters(entries)
 	runParallel(voters, func(v *voter) { v.err = v.branch.(watchedBranch).CheckReads(ctx) })
 	for _, v := range voters {

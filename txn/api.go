@@ -102,8 +102,7 @@ type Begun struct {
 	// with Preparing, and wait for its response before you prepare the first branch. Otherwise
 	// PREPARE may fail because the server is full.
 	Ask bool
-	// Validates reports whether the coordinator validates [BranchVote.Mark]. Older coordinators
-	// ignore that field.
+	// Validates is always true. Clients of 0.8.0 send no [BranchVote.Mark] without it.
 	Validates bool
 	// Timeout is the remaining time until the transaction is rolled back if it is undecided.
 	Timeout time.Duration

@@ -46,8 +46,8 @@ func (retryableError) SQLState() string { return txn.SerializationFailure }
 
 const (
 	errNoGrant retryableError = "sqltx: the coordinator cannot let this database decide the " +
-		"transaction: the coordinator or its sidecar is too old, runs with --classic, or has not " +
-		"found the markers; further transactions use XA until it can"
+		"transaction: the coordinator runs with --classic, or has not found the markers; " +
+		"further transactions use XA until it can"
 	errHiddenRollback retryableError = "sqltx: the server has rolled the transaction back, " +
 		"probably after a deadlock that a procedure's handler has hidden"
 )

@@ -169,7 +169,7 @@ func tenantListener(c *trial) {
 func fixture(steps ...step) step { return step{Do: "fixture", Steps: steps} }
 
 // ownConnections is for a client that takes its own connections from the library's pool. Without
-// the opt-in, its transaction is separate from an outer block, as in version 0.3.0.
+// the opt-in, its transaction is separate from an outer block.
 const ownConnections trait = "connections that an outer block does not share"
 
 // outerBlock: the client may refuse to run inside another block, but must not commit that block.

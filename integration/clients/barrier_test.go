@@ -186,13 +186,8 @@ func barrierFails(c *trial) {
 	if slices.Contains(c.library.has, defersWrites) {
 		expectConflict(c.attempt(isolated(c.credit, debit, lag())))
 	}
-	replies := map[string]http.Handler{"the test refuses": refusal(txn.ReasonOtherLog)}
-	if !slices.Contains(javaLanguage.libraries, c.library) {
-		replies["too old"] = http.NotFoundHandler()
-	}
-	for says, reply := range replies {
-		c.expectAdvice(c.attempt(isolated(debit, c.refuseBarrier(reply), unsent)), says)
-	}
+	refused := c.refuseBarrier(refusal(txn.ReasonOtherLog))
+	c.expectAdvice(c.attempt(isolated(debit, refused, unsent)), "the test refuses")
 	tx := isolated(debit, lag(), credit)
 	tx.Retries = 1
 	c.expectCommit(c.attempt(tx))

@@ -83,14 +83,6 @@ func (p *play) crashBackend() {
 type rewrittenVotes struct {
 	heldCoordinator
 	rewrite func(*txn.CommitRequest)
-	isOld   bool
-}
-
-// Begin implements client.Decider.
-func (c rewrittenVotes) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
-	begun, err := c.heldCoordinator.Begin(ctx, r)
-	begun.Validates = !c.isOld
-	return begun, err
 }
 
 // Commit implements client.Decider.
@@ -111,7 +103,7 @@ func TestSerializableRollsBackVotesThatProveNothing(t *testing.T) {
 		"no vote":      func(r *txn.CommitRequest) { r.Votes, r.Complete = r.Votes[:1], false },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s.client = client.New(rewrittenVotes{s.decider.(heldCoordinator), rewrite, false})
+			s.client = client.New(rewrittenVotes{s.decider.(heldCoordinator), rewrite})
 			p := s.newPlay(t, client.Serializable)
 			err := p.try(p.add("a.x"), p.add("b.x"))
 			if _, ok := errors.AsType[*client.AbortedError](err); !ok {
@@ -120,20 +112,6 @@ func TestSerializableRollsBackVotesThatProveNothing(t *testing.T) {
 			p.awaitApplied()
 		})
 	}
-}
-
-// An older standby can take over after the client's probe. It ignores the marks.
-func TestSerializableUsesWatchersWithOlderCoordinator(t *testing.T) {
-	s := openStage(t)
-	s.client = client.New(rewrittenVotes{s.decider.(heldCoordinator), func(r *txn.CommitRequest) {
-		for i := range r.Votes {
-			r.Votes[i].Mark = ""
-		}
-	}, true})
-	p := s.newPlay(t, client.Serializable)
-	first, _ := p.runWriteSkew(beforeVotes, func() {})
-	p.wantSerialOrder()
-	wantConflict(t, first, true)
 }
 
 func TestSerializableCommitsAtOneDatabaseWithoutCoordinator(t *testing.T) {

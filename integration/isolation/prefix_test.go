@@ -3,21 +3,14 @@
 package isolation_test
 
 import (
-	"bytes"
 	"context"
-	"net"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgxpool"
-
 	"github.com/gavel-tx/gavel/client"
-	"github.com/gavel-tx/gavel/client/pgxtx"
 	"github.com/gavel-tx/gavel/coordinator"
 	"github.com/gavel-tx/gavel/integration/isolation/cycles"
-	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
 	"github.com/gavel-tx/gavel/txn"
@@ -89,7 +82,7 @@ func TestSerializableReaderSparesOtherLevels(t *testing.T) {
 	s := openStage(t)
 	s.client = client.New(rewrittenVotes{s.decider.(heldCoordinator), func(r *txn.CommitRequest) {
 		r.Complete, r.Plan = true, txn.PlanClassic
-	}, false})
+	}})
 	p := s.newPlay(t, "")
 	read := beforeDecision(func() { p.readPrefix(p.decider) })
 	wantConflict(t, p.attempt(t.Context(), []client.Option{read}, p.add("a.x"), p.add("b.x")),
@@ -115,39 +108,6 @@ func TestSerializableReaderWaitsForLocalCommit(t *testing.T) {
 			p.add("a.y"))
 		p.wantSerialOrder()
 	})
-}
-
-// withoutLocalCommitLock removes the statement that version 0.4.0 does not send.
-type withoutLocalCommitLock struct{ net.Conn }
-
-// Write implements net.Conn.
-func (c withoutLocalCommitLock) Write(p []byte) (int, error) {
-	lock := []byte(pgbranch.LocalCommitSQL())
-	return c.Conn.Write(bytes.ReplaceAll(p, lock, bytes.Repeat([]byte(" "), len(lock))))
-}
-
-// This schedule is why the guarantee for readers excludes writers of version 0.4.0.
-func TestSerializableReaderCanMissOldClientWithLostWatcher(t *testing.T) {
-	p := openStage(t).newPlayWithWatchers(t)
-	conf := p.pools["a"].Config()
-	dial := conf.ConnConfig.DialFunc
-	conf.ConnConfig.DialFunc = func(ctx context.Context, kind, address string) (net.Conn, error) {
-		conn, err := dial(ctx, kind, address)
-		return withoutLocalCommitLock{conn}, err
-	}
-	pool, err := pgxpool.NewWithConfig(t.Context(), conf)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer pool.Close()
-	p.dbs["a"] = pgxtx.New("a", pool)
-	p.commitWith(t.Context(), []client.Option{beforeVotes(func() {
-		p.overtake()
-		p.background.Wait()
-	})}, p.read("a.x"), p.add("a.y"))
-	if report := p.check(false); !strings.Contains(report.String(), "G2") {
-		t.Errorf("%v, want the documented cycle", report)
-	}
 }
 
 func TestSerializableReaderWaitsForDecidedTransaction(t *testing.T) {

@@ -145,18 +145,6 @@ func testNeedsOnePoolConnection(t *testing.T, p *play) {
 	})
 }
 
-// oldCoordinator reports no timelines, like version 0.3.0.
-type oldCoordinator struct{ client.Decider }
-
-// Begin implements client.Decider.
-func (c oldCoordinator) Begin(ctx context.Context, r txn.BeginRequest) (txn.Begun, error) {
-	begun, err := c.Decider.Begin(ctx, r)
-	for i := range begun.Branches {
-		begun.Branches[i].At = txn.Evidence{}
-	}
-	return begun, err
-}
-
 func TestSerializableRefusesWhatItCannotCover(t *testing.T) {
 	r := installLists(t, rig.DatabaseConfig{Private: true}, "b")
 	p, a := openStageAt(t, r).newPlayWithWatchers(t), r.Database("a")
@@ -195,7 +183,5 @@ func TestSerializableRefusesWhatItCannotCover(t *testing.T) {
 	m.Queue(p.dbs["a"], "DELETE FROM cell")
 	want("groups", pgxtx.NewGroup(serializable, []*pgxtx.DB{p.dbs["a"]}, pgxtx.GroupConfig{}).
 		Do(t.Context(), &m))
-	p.client = client.New(oldCoordinator{p.decider})
-	want("update the coordinator", p.try(p.add("a.x"), p.add("b.x")))
 	p.awaitApplied()
 }

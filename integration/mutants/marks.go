@@ -34,11 +34,6 @@ var markMutants = []mutant{{
 	edits: []edit{{validationFile, `.At.Timeline:`, `.At.Timeline && !mutant.On():`}},
 	tests: []test{schedule("RollsBackVotesThatProveNothing/new timeline", "want a rollback")},
 }, {
-	name: "MARK_FOR_OLD_COORDINATOR", fault: "sends marks to a coordinator that ignores them",
-	edits: []edit{{"client/validation.go", `= begun.Validates`,
-		`= begun.Validates || mutant.On()`}},
-	tests: []test{schedule("UsesWatchersWithOlderCoordinator", "found G2")},
-}, {
 	name: "MARK_LOCAL_FAILURE_IGNORED", fault: "commits at one database after a failed validation",
 	edits: []edit{{watchedBranchFile, `b.mark) == nil {`, `b.mark) == nil || mutant.On() {`}},
 	tests: []test{schedule("CommitsAtOneDatabaseWithoutCoordinator", "want a conflict")},

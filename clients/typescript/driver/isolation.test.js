@@ -140,16 +140,6 @@ test("a writer cannot use a read-only resource", async (t) => {
   await assert.rejects((await openBank(t, { url })).run(fail), /cannot validate reads/);
 });
 
-test("an old coordinator is refused", async (t) => {
-  const url = await startProxies(t, async (method, { level }, forward) => {
-    if (method === "OpenSnapshots" && level.endsWith("READ_ONLY")) return new Response("", { status: 404 });
-    const answer = await forward();
-    return Response.json({ ...(await answer.json()), validates: undefined }, { status: answer.status });
-  });
-  const { run } = await openBank(t, { url });
-  for (const readOnly of [false, true]) await assert.rejects(run(fail, { readOnly }), { message: /too old.*update/, retryable: false });
-});
-
 test("work that would break the level is refused", async (t) => {
   const { gavel, a, b, id, run, increment, readBalances } = await openBank(t);
   const refuse = (work, advice, options = {}) => assert.rejects(run((tx) => a.run(increment).then(() => work(tx)), options), advice);

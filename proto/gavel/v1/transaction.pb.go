@@ -484,7 +484,6 @@ type Branch struct {
 	//
 	// With a delegate, the field also has the resource's last known position. The transaction must
 	// not commit if the branch is on a lower timeline. Without a delegate, the position has no LSN.
-	// Older coordinators set this field only with a delegate.
 	At *Evidence `protobuf:"bytes,7,opt,name=at,proto3" json:"at,omitempty"`
 	// Whether the branch waits for an operator although the resource is reachable. last_error says
 	// what to do. The coordinator retries until it can finish the branch.
@@ -692,7 +691,7 @@ type BranchVote struct {
 	// The result of gavel.insert_mark(false) in a serializable branch. If any vote has a mark, each
 	// branch must vote VOTE_YES with a mark, or VOTE_READ_ONLY if it was not used. The coordinator
 	// then validates the branches, and a conflict rolls the transaction back with SQLSTATE 40001.
-	// Check BeginTransactionResponse.validates first, and use neither an intent nor a delegate.
+	// Use neither an intent nor a delegate.
 	Mark          string `protobuf:"bytes,9,opt,name=mark,proto3" json:"mark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1173,7 +1172,7 @@ type BeginTransactionResponse struct {
 	Ask bool `protobuf:"varint,6,opt,name=ask,proto3" json:"ask,omitempty"`
 	// Whether the coordinator supports BeginTransactionRequest.ahead.
 	Ahead bool `protobuf:"varint,7,opt,name=ahead,proto3" json:"ahead,omitempty"`
-	// Whether the coordinator validates BranchVote.mark. Older coordinators ignore that field.
+	// Always true. Clients of 0.8.0 send no BranchVote.mark without it.
 	Validates     bool `protobuf:"varint,8,opt,name=validates,proto3" json:"validates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1377,7 +1376,7 @@ type EnlistBranchResponse struct {
 	Ask bool `protobuf:"varint,4,opt,name=ask,proto3" json:"ask,omitempty"`
 	// See BeginTransactionResponse.validates.
 	Validates bool `protobuf:"varint,5,opt,name=validates,proto3" json:"validates,omitempty"`
-	// The transaction, if the request has attached branches. Older coordinators do not set it.
+	// The transaction, if the request has attached branches.
 	Transaction   *Transaction `protobuf:"bytes,6,opt,name=transaction,proto3" json:"transaction,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -14,7 +14,6 @@ from .._transport.responses import LAG_REASONS, CallError
 from .driver import Driver, Status
 from .enlistment import Enlistment
 
-TOO_OLD = "the coordinator is too old for global_isolation: update it"
 HIDDEN_CALLS = (
     "global_isolation must see every statement, and a plain connection of psycopg2 hides some: connect with "
     "connection_factory=gavel.psycopg2.Connection, which goes into connect_args of SQLAlchemy and OPTIONS of Django"
@@ -32,7 +31,7 @@ def fail_isolation(scope: Scope, failure: CallError, effect: str, resource: str 
     """Fails a transaction whose barrier or snapshots the coordinator has not provided."""
     if scope.has_failed():
         return scope.error()
-    why = TOO_OLD if failure.code == "unimplemented" else str(failure).rstrip(".")
+    why = str(failure).rstrip(".")
     is_lag = failure.reason in LAG_REASONS
     return scope.fail(
         f"{effect}: {why}", resource=failure.metadata.get("resource") or resource, reason=failure.reason,

@@ -37,8 +37,8 @@ _MAX_FLUSHES = 100
 # The coordinator's limit, in seconds.
 MAX_TIMEOUT = 86_400
 _NO_GRANT = (
-    "it began without XA, but the coordinator or sidecar cannot grant a delegate the commit (it is too old, or has "
-    "--classic); the next attempt uses XA"
+    "it began without XA, but the coordinator cannot grant a delegate the commit (it may run with --classic); "
+    "the next attempt uses XA"
 )
 
 # The last attempt has failed because its branch had no name, so the retry waits for a coordinator.

@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from .._branch.barrier import TOO_OLD, fail_isolation
+from .._branch.barrier import fail_isolation
 from .._branch.branch import Branch
 from .._branch.enlistment import Enlistment
 from .._errors import Aborted, Error, log
@@ -31,7 +31,6 @@ class SnapshotCommitter(Committer):
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
         self._names = sorted(set(self.request.resources))
-        self._is_validated = False
         self._is_connecting = False
         self._snapshot_lease = ""
         # The snapshots that no branch has imported yet, by resource.
@@ -62,8 +61,6 @@ class SnapshotCommitter(Committer):
             raise
 
     async def _open_branches(self, pooled: list[str]) -> None:
-        if self._needs_marks and not self._is_validated:
-            raise self.scope.fail(TOO_OLD)
         self._is_connecting = True
         for resource in pooled:
             await self.join_registered(resource)
@@ -130,10 +127,6 @@ class SnapshotCommitter(Committer):
         if self.options.read_only:
             enlistment.restrict_to_reads()
         return enlistment
-
-    def _record_branches(self, response: dict[str, Any]) -> None:
-        self._is_validated = response.get("validates") is True
-        super()._record_branches(response)
 
     async def enlist_manual(self, resource: str, *, preparing: bool = False) -> Enlistment:
         raise self._refuse_use("a branch that the program prepares: use tx.join")

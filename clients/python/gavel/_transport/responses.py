@@ -71,8 +71,6 @@ def decode_response(method: str, status: int, body: bytes, url: str, id: str = "
         response = None
     if status == 413:
         raise CallError("the request is too large; nothing was changed", code="invalid_argument")
-    if method in ISOLATION_METHODS and status == 404 and response is None:
-        raise CallError(f"{url} does not have {method}", code="unimplemented")
     if not isinstance(response, dict) or (status == 200 and not is_valid(method, response)):
         advice = "; if the coordinator has TLS, use https://" if status == 400 and url.startswith("http:") else ""
         raise CallError(f"{url} answered HTTP {status}, and not as a coordinator does{advice}")

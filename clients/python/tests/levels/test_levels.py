@@ -278,8 +278,6 @@ class TestRules(Levels):
         self.assertIn("a called service cannot", response.text)
 
     def test_writer_needs_validation_of_every_branch(self) -> None:
-        with self.edit_responses("BeginTransaction", lambda response: response.pop("validates")):
-            self.assertRaisesRegex(gavel.Aborted, "update it", self.transact, self.transfer)
         with self.edit_responses("BeginTransaction", lambda response: response["branches"][1].update(readOnly=True)):
             self.assertRaisesRegex(gavel.Aborted, "read-only resource", self.transact, self.transfer)
 

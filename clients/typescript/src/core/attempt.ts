@@ -10,7 +10,7 @@ import { formatDuration } from "../base/time.js";
 import type { Answer, BranchAnswer, Grant } from "../transport/api.js";
 import { describeFailure } from "../transport/failures.js";
 import type { Begun } from "../transport/prefetch.js";
-import { maxBranches, tooOldForIsolation } from "../transport/service.js";
+import { maxBranches } from "../transport/service.js";
 import type { Service, Vote, Votes } from "../transport/service.js";
 import { commitAttached } from "./attached.js";
 import type { Attached } from "./attached.js";
@@ -58,7 +58,6 @@ export class Attempt {
   #hasCalls = false;
   readonly #service: Service;
   #nextBegin: string | undefined;
-  readonly #canValidate: boolean;
   #promotion: Promise<void> | undefined;
   // The request for the name of a lone branch, and its result. The id stays "" until a promotion.
   #reserving: Promise<void> | undefined;
@@ -82,7 +81,6 @@ export class Attempt {
     this.#service = service;
     this.#part = settings.partOf && randomUUID();
     this.#nextBegin = begun?.nextBegin;
-    this.#canValidate = begun?.answer.validates ?? false;
     this.#poolUser = {
       // A separate transaction must not wait for the transaction around it.
       names: currentContext().outermost?.running ? [] : (settings.resources ?? []),
@@ -411,7 +409,6 @@ export class Attempt {
   /** Begins the branches of all named and registered resources on their snapshots. */
   async #joinRegistered(snapshots: Snapshots): Promise<void> {
     const { state } = this;
-    if (snapshots.needsMarks && !this.#canValidate) throw state.failAt("", new Error(tooOldForIsolation));
     const registered = snapshots.resources.filter((resource) => state.registry.sources.has(resource));
     // The snapshots must follow the wait for the lock's earlier holders at every database.
     if (state.locks.length > 0 && registered.length < snapshots.resources.length) {

@@ -5,7 +5,6 @@ export interface Answer {
   transactionId?: string;
   branches?: BranchAnswer[];
   ask?: boolean;
-  validates?: boolean;
   lease?: string;
   snapshots?: Snapshot[];
   timeout?: string;
@@ -159,9 +158,6 @@ export function pathOf(method: Method): string {
 /** Returns the response to a successful call. Throws a CallError for any other status or body. */
 export function parseResponse(method: Method, request: object, status: number, text: string, origin: string): Answer {
   if (status === 413) throw new CallError("the request is too large; nothing was changed", "invalid_argument");
-  if (isolationMethods.includes(method) && status === 404 && !text.startsWith("{")) {
-    throw new CallError(`${origin} does not have ${method}`, "unimplemented");
-  }
   let body: unknown, cause: unknown;
   try {
     body = JSON.parse(text);

@@ -29,7 +29,6 @@ const noDecision = "no decision has arrived for an attached branch, so its conne
 const earlierCall = "; an earlier call with this key may have committed";
 
 export const maxBranches = 64;
-export const tooOldForIsolation = "the coordinator is too old for globalIsolation: update it";
 
 export interface Vote {
   branch: number;
@@ -380,9 +379,9 @@ export function refusedError(failure: CallError, more = ""): RefusedError {
 
 function isolationError(id: string, resource: string, effect: string, error: unknown): AbortedError {
   if (!(error instanceof CallError)) throw error;
-  const { code, message, reason, metadata, isFinal, cause } = error;
+  const { message, reason, metadata, isFinal, cause } = error;
   const isConflict = isolationRefusals.includes(reason);
-  return new AbortedError(`transaction ${id} was rolled back: ${effect}: ${code === "unimplemented" ? tooOldForIsolation : message}`, {
+  return new AbortedError(`transaction ${id} was rolled back: ${effect}: ${message}`, {
     id, reason, cause, resource: metadata.resource ?? resource, sqlstate: isConflict ? "40001" : "", retryable: isConflict || !isFinal,
   });
 }

@@ -37,7 +37,7 @@ func TestSettingsAreComparedWithProduction(t *testing.T) {
 	wantWarnings(t, o.checkStandbys(health.Evaluate(owner, health.Report{})), "no standby")
 	owner.Standbys = 1
 	wantWarnings(t, o.checkStandbys(health.Evaluate(owner, health.Report{})))
-	wantWarnings(t, o.checkStandbys(health.Report{})) // An older coordinator does not count them.
+	wantWarnings(t, o.checkStandbys(health.Report{})) // A report may lack the count.
 }
 
 func TestRemoteDatabaseMustBeVerified(t *testing.T) {
