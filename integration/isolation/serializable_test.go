@@ -17,7 +17,6 @@ import (
 	"github.com/gavel-tx/gavel/internal/postgres/pgbranch"
 	"github.com/gavel-tx/gavel/internal/testutil/rig"
 	"github.com/gavel-tx/gavel/internal/testutil/testmain"
-	"github.com/gavel-tx/gavel/txn"
 )
 
 func runPgx(db *pgxtx.DB, sql string) action {
