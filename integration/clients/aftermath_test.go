@@ -233,7 +233,6 @@ func (c *trial) awaitRelease(lock sessionLock, after string) {
 
 // mysqlKeepsSession: without a refused statement, the retry after a deadlock needs no reconnect.
 func mysqlKeepsSession(c *trial, bank string) {
-	c.settings.PlainCommit = true
 	if !c.keepsSession(bank, func() {
 		c.withRival(bank, func(held string, closeCycle step) {
 			c.expectRollback(c.attemptOnly(c.transferThen(closeCycle, update(bank, held, 1))))

@@ -73,7 +73,6 @@ func innerTransaction(c *trial) {
 	stricter.Isolation = "serializable"
 	c.expectRollback(c.attempt(transaction(c.debit, sql(bankB, "SELECT 1"), stricter)))
 
-	c.settings.PlainCommit = true
 	c.expectRollback(c.attempt(single(c.update(bankA, 200_000), credit())), aborted)
 	o := c.attempt(single(c.update(bankA, -30), credit().withVariant("separate"), c.debit, fail))
 	c.expect(o, "the transaction around a separate one", application)
@@ -131,7 +130,6 @@ func trueOutcome(c *trial) {
 	expect(transaction(debit, c.update(bankB, 200_000)), "rollback")
 	c.interceptOnce("CommitTransaction", c.rollBackFirst)
 	expect(transaction(debit, c.credit), "rollback")
-	c.settings.PlainCommit = true
 	expect(single(debit), "commit")
 	// MySQL has no deferred constraints, and the trigger that imitates them needs gavel's row.
 	if !c.hasMarkers || c.mysql[bankA] == nil {

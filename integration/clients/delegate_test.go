@@ -314,7 +314,7 @@ func delegateStillPrepared(c *trial, bank string) {
 
 // delegateService: a service works at the other bank. At the delegate, its part is prepared.
 func delegateService(c *trial, bank string) {
-	c.settings.Registered, c.settings.PlainCommit = true, true
+	c.settings.Registered = true
 	url, other := c.startService(), otherBank(bank)
 	c.expectCommit(c.attemptOnly(transaction(c.share(bank), notify(bank, "unheard", ""),
 		request(url, c.share(other))).over(bank)))

@@ -94,7 +94,6 @@ func refuseWith(at, sqlstate string) step { return sql(at, "SELECT refuse('"+sql
 func failureReports(c *trial) {
 	g := &reportRecorder{c: c, totals: reportTotals{}}
 	c.useGateway(g.serve)
-	c.settings.PlainCommit = true
 	fails := func(transactions ...step) {
 		for _, tx := range transactions {
 			c.expect(c.attemptOnly(tx), "a failing transaction", rolledBack...)

@@ -77,6 +77,7 @@ func attachedMetadataLock(c *trial, bank string) {
 
 // attachedVisible: the client waits for the coordinator's branches, but not for its own.
 func attachedVisible(c *trial, bank string) {
+	c.settings.PlainCommit = false // Otherwise a lone branch is never attached.
 	var waits atomic.Int32
 	c.interceptCommits(func(*exchange) {}, func(*exchange) { waits.Add(1) })
 	c.expectCommit(c.attemptOnly(c.transferThen(), c.call(func() { c.expectChanges(-30, 30) })))
@@ -312,7 +313,7 @@ func (c *trial) joinLate() step {
 
 // attachedService: a service keeps its branch attached, until its 10 connections are exhausted.
 func attachedService(c *trial, bank string) {
-	c.settings.Registered, c.settings.PlainCommit = true, true
+	c.settings.Registered = true
 	url := c.startService()
 	c.expect(c.attempt(single(request(url, c.update(bank, 1)), c.call(func() {
 		<-time.After(2 * time.Second)
@@ -347,7 +348,7 @@ func (c *trial) expectManyCalls(bank, url string) {
 
 // attachedServiceLostReply: a service asks again for the decision of its caller.
 func attachedServiceLostReply(c *trial, bank string) {
-	c.settings.Registered, c.settings.PlainCommit = true, true
+	c.settings.Registered = true
 	url := c.startService()
 	for name, fault := range c.transientFaults() {
 		c.openAccount()

@@ -81,7 +81,7 @@ func attachedBackup(c *trial, m *migration) {
 
 // attachedServiceBackup: the XA COMMIT of a called service waits for a backup.
 func attachedServiceBackup(c *trial, bank string) {
-	c.settings.Registered, c.settings.PlainCommit = true, true
+	c.settings.Registered = true
 	call := request(c.startService(), c.update(bank, 1))
 	c.expect(c.attempt(single(call)), "the first call", ok) // A new process could miss the timeout.
 	o := c.attemptDuringBackup(single(call).within(backupTimeout), []string{bank},

@@ -33,10 +33,9 @@ const (
 	keyedDrivers = "pgx jdbc pymysql psycopg pg"
 )
 
-// markerRow runs a check at the delegate, with plain commit.
+// markerRow runs a check at the delegate.
 func markerRow(name, only string, check func(c *trial, bank string)) behaviour {
 	return behaviour{name: "markers-" + name, only: only, check: func(c *trial) {
-		c.settings.PlainCommit = true
 		check(c, c.delegateBank())
 	}}
 }

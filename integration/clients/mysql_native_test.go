@@ -15,10 +15,7 @@ import (
 // nativeBehaviours returns the rows in which the server must behave as it does without gavel.
 func nativeBehaviours() []behaviour {
 	row := func(name, only string, check func(*trial, string)) behaviour {
-		return behaviour{name: name, only: only, check: func(c *trial) {
-			c.settings.PlainCommit = true
-			atEachMySQL(check)(c)
-		}}
+		return behaviour{name: name, only: only, check: atEachMySQL(check)}
 	}
 	return []behaviour{
 		row("native-caught-error", "template-boot4 "+mysqlDrivers, inEachMode(nativeCaughtError)),
@@ -296,7 +293,6 @@ func nativeRetry(c *trial, bank string) {
 
 // reusedDeadlock: later rounds run on the sessions of earlier branches, and begin with one bank.
 func reusedDeadlock(c *trial) {
-	c.settings.PlainCommit = true
 	for range 3 {
 		c.openAccount()
 		c.expectDeadlock(func(steps ...step) step {

@@ -41,7 +41,7 @@ func mysqlBehaviours() []behaviour {
 
 // mysqlServices: the application calls itself, because the driver for Go supports only PostgreSQL.
 func mysqlServices(c *trial) {
-	c.settings.Registered, c.settings.PlainCommit = true, true
+	c.settings.Registered = true
 	p := &pair{trial: c, caller: c, callee: c, url: c.startService()}
 	p.goURL = p.url
 	callsCommit(p)
@@ -270,6 +270,7 @@ func mysqlReader(c *trial) {
 
 // mysqlAlone: without plain commit, the coordinator decides for one database too.
 func mysqlAlone(c *trial, bank string) {
+	c.settings.PlainCommit = false
 	var isPrepared atomic.Bool
 	c.intercept("CommitTransaction", func(*exchange) { isPrepared.Store(c.prepared(bank) != "") })
 	c.expect(c.attempt(transaction(c.update(bank, 30)).over(bank)), "the transaction", ok)

@@ -161,7 +161,6 @@ func TestReservationsEndBehindProxy(t *testing.T) {
 	t.Parallel()
 	endsWith := func(method string, steps ...step) func(*trial) {
 		return func(c *trial) {
-			c.settings.PlainCommit = true
 			c.useStandbyFirst(method)
 			ended := make(chan struct{})
 			end := sync.OnceFunc(func() { close(ended) })

@@ -61,7 +61,7 @@ func serviceStorm(t *testing.T, rounds int, languages ...*language) {
 		}
 		for _, v := range services {
 			v.trial = w.newTrial(v.library, v.drivers.get(t, v.library), nil, hang)
-			v.trial.settings.Registered, v.trial.settings.PlainCommit = true, true
+			v.trial.settings.Registered = true
 			v.url = v.trial.startService()
 			// A call without a URL reaches no client, so its ignored error would commit a debit.
 			if err := v.trial.failure(); err != nil {

@@ -47,7 +47,7 @@ func (c *trial) runWithGo(isCaller bool, checks []func(*pair)) {
 	defer driver.Kill()
 	peer := c.newTrial(goLibrary, driver, nil, c.limit)
 	// Each service uses one database, and must not commit it plainly.
-	c.settings.Registered, c.settings.PlainCommit = true, true
+	c.settings.Registered = true
 	p := &pair{trial: c, caller: peer, callee: c, goURL: peer.startService()}
 	if isCaller {
 		p.caller, p.callee = c, peer
