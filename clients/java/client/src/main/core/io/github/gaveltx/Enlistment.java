@@ -446,11 +446,9 @@ final class Enlistment {
         request, new Prefetcher.Key(List.copyOf(requested), timeout), epoch, ATTEMPT, end);
   }
 
-  /** With this level and plan, a coordinator that ignores the numbers also responds at once. */
   private Map<String, ?> attachedRequest(boolean withIdle, List<String> numbers) {
     Map<String, Object> request = new LinkedHashMap<>(commitRequest(withIdle));
-    request.putAll(
-        Map.of("attached", numbers, "ackLevel", "ACK_LEVEL_DECIDED", "plan", "PLAN_CLASSIC"));
+    request.put("attached", numbers);
     return request;
   }
 
