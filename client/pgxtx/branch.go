@@ -29,8 +29,8 @@ type branch struct {
 	beginOpts pgbranch.BeginOptions
 	mode      connMode
 	helpers   helpers.Session
-	// hookInputs is nil if the pool has no PrepareConn.
-	hookInputs *hookInputs
+	// hookInputs does not change after the branch has opened.
+	hookInputs hookInputs
 	// statement has acquired the connection, and was not reported to helpers yet. It may be nil.
 	statement *helpers.Statement
 	// savepointCount counts the calls of Begin on a pgx.Tx.

@@ -24,18 +24,18 @@ import (
 // DB is one database that takes part in transactions, with the application's pool. It is safe for
 // concurrent use, except that a transaction can run only one statement at a time per database.
 type DB struct {
-	resource    string
-	pool        *pgxpool.Pool
-	prepareOpts pgbranch.PrepareOptions
-	autocommit  bool
-	readOnly    bool
+	resource       string
+	pool           *pgxpool.Pool
+	prepareOpts    pgbranch.PrepareOptions
+	autocommit     bool
+	readOnly       bool
+	hasPrepareHook bool
 	// statementsLost: a connection has lost the statements that were prepared on it.
 	statementsLost atomic.Bool
 	extraConn      postgres.Extra
 	fences         *postgres.Fences
 	watchers       serializable.Watchers
 	catalog        pglocal.Catalog
-	prepareHook    prepareHook
 	// replicas serve reads in round-robin order.
 	replicas    []*DB
 	nextReplica atomic.Uint32
@@ -69,7 +69,7 @@ func AllowAutocommit() Option { return func(db *DB) { db.autocommit = true } }
 // still owns the pool, which needs one connection for each concurrent transaction.
 func New(resource string, pool *pgxpool.Pool, opts ...Option) *DB {
 	db := &DB{resource: resource, pool: pool, extraConn: make(postgres.Extra, 1),
-		fences: &postgres.Fences{}, prepareHook: findPrepareHook(pool)}
+		fences: &postgres.Fences{}, hasPrepareHook: hasPrepareHook(pool)}
 	db.replicaTimeout = replicaTimeout
 	for _, o := range opts {
 		o(db)
@@ -171,11 +171,6 @@ func (db *DB) Tx(ctx context.Context) (pgx.Tx, error) {
 	if err := b.Barrier.Await(ctx); err != nil {
 		return nil, err
 	}
-	if loan, err := b.repeatPrepareHook(ctx); err != nil {
-		return nil, err
-	} else if loan != nil {
-		loan.End()
-	}
 	if b.pgxTx() == nil {
 		if err := b.acquireFor(ctx, &helpers.Statement{IsCommand: true}); err != nil {
 			return nil, err
@@ -195,16 +190,25 @@ func (db *DB) Tx(ctx context.Context) (pgx.Tx, error) {
 
 // joinBranch returns the branch of ctx's transaction at this database.
 func (db *DB) joinBranch(ctx context.Context) (*branch, error) {
-	return branches.Join[*branch](ctx, db.resource, db.openBranch)
+	b, err := branches.Join[*branch](ctx, db.resource, db.openBranch)
+	if err != nil {
+		return nil, err
+	}
+	if err := b.hookInputs.check(ctx); err != nil {
+		err = fmt.Errorf("pgxtx: %s: %w", db.resource, err)
+		b.Abandon(err, false)
+		return nil, err
+	}
+	return b, nil
 }
 
 // openBranch takes a connection of the pool for a branch. Nothing is sent on it before the branch's
 // first statement.
 func (db *DB) openBranch(ctx context.Context, o client.OpenOptions) (client.Branch, error) {
-	var inputs *hookInputs
+	var inputs hookInputs
 	acquire := db.acquireConn
-	if db.prepareHook != nil {
-		inputs = &hookInputs{}
+	if db.hasPrepareHook {
+		inputs = hookInputs{}
 		acquire = func(ctx context.Context) (*pgxpool.Conn, error) {
 			return db.acquireConn(recordingContext{ctx, inputs})
 		}

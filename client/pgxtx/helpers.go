@@ -40,11 +40,7 @@ func (db *DB) BeginTx(ctx context.Context, o pgx.TxOptions) (pgx.Tx, error) {
 	if err != nil {
 		return nil, err
 	}
-	loan, err := b.repeatPrepareHook(ctx)
-	if err != nil {
-		return nil, err
-	}
-	inner, err := b.helpers.BeginOnLoan(ctx, loan)
+	inner, err := b.helpers.Begin(ctx, helpers.Sender{})
 	if err != nil {
 		return nil, err
 	}

@@ -2,109 +2,100 @@ package pgxtx
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"reflect"
-	"sync"
-	"sync/atomic"
+	"regexp"
+	"runtime"
+	"strings"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
-
-	"github.com/gavel-tx/gavel/client/internal/helpers"
-	"github.com/gavel-tx/gavel/internal/postgres/pgopening"
 )
 
 // A pool's PrepareConn often sets the tenant that it finds in the context. A branch keeps one
-// connection for all its calls, so a call with another tenant must repeat the hook. A check or a
-// reset must not be repeated within a transaction. Such a hook reads no value from the context, so
-// the branch repeats the hook only if a value that the hook has read is different.
+// connection for all its calls, so a call with another tenant would get the first tenant's rows.
+// The branch records the values that the hook reads, and refuses a call with other values.
+//
+// Repeating the hook would be unsafe: a hook may rely on AfterRelease or on a cache, and a rollback
+// undoes its settings.
 
-type prepareHook func(context.Context, *pgx.Conn) (bool, error)
-
-// findPrepareHook returns nil for a pool without a hook.
-func findPrepareHook(pool *pgxpool.Pool) prepareHook {
+func hasPrepareHook(pool *pgxpool.Pool) bool {
 	if pool == nil {
-		return nil
+		return false
 	}
 	config := pool.Config()
 	//nolint:staticcheck // The pool still calls the deprecated hook.
-	if older := config.BeforeAcquire; older != nil && config.PrepareConn == nil {
-		return func(ctx context.Context, c *pgx.Conn) (bool, error) { return older(ctx, c), nil }
+	return config.PrepareConn != nil || config.BeforeAcquire != nil
+}
+
+// hookInputs has the context values that the hook has read for a branch, by key.
+type hookInputs map[any]any
+
+// check returns an error if the hook would read another value from ctx.
+func (in hookInputs) check(ctx context.Context) error {
+	for key, value := range in {
+		if !reflect.DeepEqual(value, ctx.Value(key)) {
+			return fmt.Errorf("the pool's PrepareConn has set the transaction's connection up for "+
+				"another value of the context key %T: give all calls the same value, and change "+
+				"the tenant with SET LOCAL in pgx.BeginFunc, or use separate transactions", key)
+		}
 	}
-	return config.PrepareConn
+	return nil
 }
 
-// hookInputs records the values that the pool reads from the context of a branch's Acquire.
-type hookInputs struct {
-	// values maps each key to its value. The pool may connect in another goroutine.
-	values sync.Map
-	// hasRepeated is true once the connection may have the state of another context.
-	hasRepeated atomic.Bool
-}
-
+// recordingContext is the context of a branch's Acquire.
 type recordingContext struct {
 	context.Context
-	inputs *hookInputs
+	inputs hookInputs
 }
 
-// Value implements context.Context. It does not record the lookups of a parent context or a span,
-// which differ between ordinary calls.
+// Value implements context.Context.
 func (c recordingContext) Value(key any) any {
 	value := c.Context.Value(key)
-	_, isParent := value.(context.Context)
-	isParent = isParent && reflect.TypeOf(key) == reflect.TypeFor[*int]()
-	if !isParent && reflect.TypeOf(key).PkgPath() != "go.opentelemetry.io/otel/trace" {
-		c.inputs.values.Store(key, value)
+	if isCalledByHook() && mayBeTenant(key, value) {
+		c.inputs[key] = value
 	}
 	return value
 }
 
-// differFrom reports whether the hook may give the connection another state for ctx.
-func (in *hookInputs) differFrom(ctx context.Context) bool {
-	for key, value := range in.values.Range {
-		if value != nil && !reflect.ValueOf(value).Comparable() || value != ctx.Value(key) {
-			return true
+// telemetryPackages matches libraries whose spans and loggers differ between ordinary calls.
+var telemetryPackages = regexp.MustCompile(
+	`(?i)/(otel/trace|dd-trace-go|sentry-go|newrelic|slog|logr|logrus|zap|zerolog)\b`)
+
+func mayBeTenant(key, value any) bool {
+	// A value with a function differs from itself, so it cannot be checked.
+	if !reflect.ValueOf(key).Comparable() || !reflect.DeepEqual(value, value) {
+		return false
+	}
+	if _, isPointer := key.(*int); isPointer { // Package context looks for a cancellable parent.
+		return false
+	}
+	for _, t := range []reflect.Type{reflect.TypeOf(key), reflect.TypeOf(value)} {
+		if t != nil && t.Kind() == reflect.Pointer {
+			t = t.Elem()
+		}
+		if t != nil && telemetryPackages.MatchString(t.PkgPath()) {
+			return false
 		}
 	}
-	return in.hasRepeated.Load()
+	return true
 }
 
-var errConnRejected = errors.New("the pool's PrepareConn has rejected the transaction's connection")
-
-// repeatPrepareHook returns the loan that has the hook's settings for ctx, or nil if the connection
-// has them already. The caller must end the loan.
-func (b *branch) repeatPrepareHook(ctx context.Context) (*helpers.Loan, error) {
-	if b.hookInputs == nil || !b.hookInputs.differFrom(ctx) {
-		return nil, nil
+// isCalledByHook tells the hook from the pool's tracer and dialer, which get the same context. Only
+// the hook runs directly below Acquire, in its goroutine.
+func isCalledByHook() bool {
+	const pool = "github.com/jackc/pgx/v5/pgxpool."
+	var callers [64]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers[:])])
+	for hasMore := true; hasMore; {
+		var frame runtime.Frame
+		frame, hasMore = frames.Next()
+		switch name := frame.Function; {
+		case name == pool+"(*Pool).Acquire":
+			return true
+		case strings.HasPrefix(name, "github.com/jackc/") && !strings.HasPrefix(name, pool),
+			strings.Contains(name, ".TraceAcquire"):
+			return false
+		}
 	}
-	b.hookInputs.hasRepeated.Store(true)
-	loan := helpers.NewLoan()
-	// The text describes the hook as a query that may change any setting.
-	err := b.acquireFor(ctx, &helpers.Statement{Sender: helpers.Sender{Loan: loan},
-		IsCommand: true, Texts: []string{"SELECT set_config(name, value, false)"}})
-	if err == nil {
-		b.useConn(func() { err = b.runPrepareHook(ctx) })
-		b.releaseConn(readOnlyTag(), err)
-	}
-	if err != nil {
-		loan.End()
-		return nil, fmt.Errorf("pgxtx: %s: prepare the connection: %w", b.db.resource, err)
-	}
-	return loan, nil
-}
-
-// runPrepareHook runs the hook after the queued statements. The caller holds the connection.
-func (b *branch) runPrepareHook(ctx context.Context) error {
-	if err := b.flushQueue(ctx); err != nil {
-		return err
-	}
-	if err := b.ensureBegun(ctx, pgopening.Query); err != nil {
-		return err
-	}
-	isUsable, err := b.db.prepareHook(ctx, b.conn.Conn())
-	if err == nil && !isUsable {
-		return errConnRejected
-	}
-	return err
+	return false
 }

@@ -37,14 +37,6 @@ func (t *tx) acquire(ctx context.Context, st *helpers.Statement) error {
 			return pgx.ErrTxClosed
 		}
 		st.Sender = t.inner.Sender()
-	} else if t.Tx == nil { // Without gavel, this call would take its own connection from the pool.
-		loan, err := t.b.repeatPrepareHook(ctx)
-		if err != nil {
-			return err
-		}
-		if st.Sender.Loan = loan; loan != nil {
-			defer loan.End()
-		}
 	}
 	return t.b.acquireFor(ctx, st)
 }

@@ -13,11 +13,11 @@ var helperMutants = []mutant{{
 	},
 }, {
 	name:  "GO_KEEPS_FIRST_TENANT",
-	fault: "runs a pool's PrepareConn only for the first context",
-	edits: []edit{{"client/pgxtx/prepare_conn.go", `if b.hookInputs == nil ||`,
-		`if mutant.On() || b.hookInputs == nil ||`}},
+	fault: "lets a call use a connection that PrepareConn has set up for another tenant",
+	edits: []edit{{"client/pgxtx/prepare_conn.go", `if !reflect.DeepEqual(value, ctx.Value(key)) {`,
+		`if !reflect.DeepEqual(value, ctx.Value(key)) && !mutant.On() {`}},
 	tests: []test{
-		{"S4", "TestEachCallHasTheTenantOfItsContext", `the tenant is "a", want "b"`},
+		{"S4", "TestCallWithAnotherTenantIsRefused", "want a refusal of the other tenant"},
 	},
 }, {
 	name:  "GO_KEEPS_UNDONE_SETTING",

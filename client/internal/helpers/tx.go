@@ -42,19 +42,9 @@ type Tx struct {
 // Begin starts an inner transaction on the loan of parent, or on its own loan if that is nil. A
 // second Tx on one connection is the same transaction without gavel, so it shares the settings.
 func (s *Session) Begin(ctx context.Context, parent Sender) (*Tx, error) {
-	return s.begin(ctx, parent, parent.Loan == nil)
-}
-
-// BeginOnLoan starts an inner transaction whose end also ends the loan, which may be nil.
-func (s *Session) BeginOnLoan(ctx context.Context, loan *Loan) (*Tx, error) {
-	return s.begin(ctx, Sender{Loan: loan}, true)
-}
-
-func (s *Session) begin(ctx context.Context, parent Sender, ownsLoan bool) (*Tx, error) {
-	t := &Tx{session: s, holder: turns.NewHolder(), blocks: turns.ListBlocks(ctx),
-		ownsLoan: ownsLoan}
+	t := &Tx{session: s, holder: turns.NewHolder(), blocks: turns.ListBlocks(ctx)}
 	t.sender = Sender{Tx: t, Loan: parent.Loan}
-	if parent.Loan == nil {
+	if t.ownsLoan = parent.Loan == nil; t.ownsLoan {
 		t.sender.Loan = NewLoan()
 	}
 	if parent.Tx != nil {

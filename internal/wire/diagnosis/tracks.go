@@ -1,7 +1,6 @@
 package diagnosis
 
 import (
-
 	"github.com/gavel-tx/gavel/txn"
 )
 
