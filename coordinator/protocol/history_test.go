@@ -109,6 +109,8 @@ func (h *history) step(t *testing.T, d *datadriven.TestData) string {
 		h.m.Step(Drain{})
 	case "move":
 		return h.moveKeys(d)
+	case "unsettled":
+		return h.m.Unsettled(h.arg(d, "name"))
 	case "moved":
 		return h.moved(d)
 	default:

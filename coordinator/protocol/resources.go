@@ -223,8 +223,21 @@ func (m *Machine) Unsettled(name string) string {
 	case r.actionableBranches > 0:
 		return fmt.Sprintf("branches of no running transaction that have yet to end: %d",
 			r.actionableBranches)
+	case m.awaitsRecoveredRecord(r.RM):
+		return "the outcome of a recovered transaction is not durable yet"
 	}
 	return ""
+}
+
+// awaitsRecoveredRecord reports whether a transaction of an earlier epoch with a branch at rm waits
+// for its COMMIT or ABORT record. No branch is pending then, but the decision is still open.
+func (m *Machine) awaitsRecoveredRecord(rm RM) bool {
+	for _, t := range m.live {
+		if t.resumed && (t.commitRecord == recordPending || t.aborting) && t.hasBranch(rm, "") {
+			return true
+		}
+	}
+	return false
 }
 
 // Configured sets the resources that this epoch can reach. Once the epoch has run for the whole
