@@ -95,21 +95,25 @@ final class SessionTracker {
     Factory known = factories.get(hibernate);
     if (known == null || known.isIndependent() && !factory.isIndependent()) {
       HibernateEvents.checkPresent(HibernateEvents.listInstalled());
-      if (factories.put(hibernate, factory) == null) { // Hibernate rejects a second listener.
-        addListeners(hibernate, true);
-        addListeners(hibernate, false);
-      }
+      // Other threads must not find the factory before it has its listeners.
+      factories.compute(hibernate, (key, earlier) -> {
+        if (earlier == null) { // Hibernate rejects a second listener.
+          addListeners(hibernate, factory, true);
+          addListeners(hibernate, factory, false);
+        }
+        return factory;
+      });
     }
   }
 
-  private void addListeners(SessionFactoryImplementor factory, boolean forWrites) {
+  private void addListeners(SessionFactoryImplementor factory, Factory first, boolean forWrites) {
     MethodInterceptor listener = call -> {
       if (call.getMethod().getDeclaringClass() == Object.class) {
         return toString();
       }
       Object event = call.getArguments()[0];
       if (GET_SESSION.get(event.getClass()).invoke(event) instanceof SessionImplementor session) {
-        handleEvent(factories.get(factory), session, event, forWrites);
+        handleEvent(factories.getOrDefault(factory, first), session, event, forWrites);
       }
       return null;
     };
