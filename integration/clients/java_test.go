@@ -66,10 +66,9 @@ func starterReports(c *trial) {
 	} {
 		c.expect(c.attemptOnly(tx), "a failing transaction", rolledBack...)
 	}
-	want := reportTotals{}
-	for _, key := range []string{"bank_a 40001", "bank_a 23514", "bank_b 23505"} {
-		want[key], want[key+" begun"] = 1, 1
-	}
+	// Only a call of a service begins a transaction at the coordinator.
+	want := reportTotals{"bank_a 40001": 1, "bank_a 23514": 1, "bank_b 23505": 1,
+		"bank_b 23505 begun": 1}
 	g.expectTotals("bank_b 23505", want)
 }
 

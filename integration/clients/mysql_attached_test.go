@@ -101,7 +101,7 @@ func attachedNoRelease(c *trial, bank string) {
 	}{
 		{"a commit without a release", http.StatusOK,
 			object{"transaction": object{"outcome": "OUTCOME_COMMITTED", "branches": branches}}},
-		{"an older coordinator", http.StatusBadRequest, object{"code": "invalid_argument"}},
+		{"a final refusal", http.StatusBadRequest, object{"code": "invalid_argument"}},
 	} {
 		c.openAccount()
 		c.interceptCommits(c.replyWith(r.status, r.body),
@@ -237,7 +237,7 @@ func attachedTakeover(c *trial, bank string) {
 	}
 }
 
-// attachedOldBegin: an older coordinator or sidecar does not announce support.
+// attachedOldBegin: a participant need not announce support.
 func attachedOldBegin(c *trial, bank string) {
 	c.intercept("BeginTransaction", func(x *exchange) {
 		branches, _ := x.forward()["branches"].([]any)
@@ -246,7 +246,7 @@ func attachedOldBegin(c *trial, bank string) {
 		}
 	})
 	c.interceptCommits(func(*exchange) { c.errorf("the branch is attached without support") },
-		func(*exchange) { c.expectDetached(bank, "an older Begin") })
+		func(*exchange) { c.expectDetached(bank, "a Begin without support") })
 	c.expectCommit(c.attempt(c.transferThen()))
 }
 

@@ -50,19 +50,21 @@ func TestReleasedClientsAsDelegates(t *testing.T) {
 func runReleasedTests(t *testing.T, pattern string) string {
 	tree := releases.Previous().Extract(t)
 	shareLibraries(t, tree)
-	useMavenLibraries(t, tree)
+	upgradeTests(t, tree)
 	cmd := exec.Command("go", "test", "-C", tree, "-count=1", "-v", "-vet=off", "-timeout=1h",
 		"-tags=soak", "./integration/clients", "-run", pattern)
 	cmd.Env = append(cmd.Environ(), testdb.GavelVariable+"="+testdb.Gavel(t))
 	return testproc.MustRun(t, cmd)
 }
 
-// useMavenLibraries lets the release compile its driver for Java without Debian's Spring.
-func useMavenLibraries(t *testing.T, tree string) {
-	edit := mutant{file: "integration/clients/java_test.go", old: "javaDebian(boot3)", new: "boot3"}
-	file, text, err := edit.apply(tree)
-	rig.Must(t, err)
-	rig.Must(t, os.WriteFile(file, text, 0o600))
+// upgradeTests lets the release's tests run without Debian's Spring and the former commands.
+func upgradeTests(t *testing.T, tree string) {
+	for _, edit := range []mutant{
+		{file: "java_test.go", old: "javaDebian(boot3)", new: "boot3"},
+		{file: "transport_test.go", old: `"certs", "dev"`, new: `"init", "certs"`},
+	} {
+		edit.write(t, filepath.Join(tree, "integration", "clients"))
+	}
 }
 
 // shareLibraries lets another tree use what is installed in build/_tools and build/_clients. Each

@@ -130,8 +130,7 @@ export function isBegun(value: unknown): value is Answer {
 /** For each method, reports whether a body with status 200 comes from a coordinator. */
 const validators = {
   BeginTransaction: isBegun,
-  // An older coordinator ignores `attached`, and returns no transaction.
-  EnlistBranch: ({ branches, transaction }: Json, { attached }: Json) => (attached && transaction ? hasOutcome(transaction) : isBranchList(branches)),
+  EnlistBranch: ({ branches, transaction }: Json, { attached }: Json) => (attached ? hasOutcome(transaction) : isBranchList(branches)),
   CommitTransaction: (body: Json, { delegate }: Json) => (delegate ? hasGrant(body) : isCommitted(body)),
   ExecuteTransaction: isCommitted,
   GetTransaction: ({ transaction }: Json) => asText(asObject(transaction).outcome) !== "",
