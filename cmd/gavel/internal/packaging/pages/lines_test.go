@@ -31,7 +31,7 @@ func TestLogLines(t *testing.T) {
 	var messages []string
 	for _, folder := range []string{"participant/witness", "txlog/pglog",
 		"cmd/gavel", "coordinator", "client", "internal/node", "internal/relay",
-		"internal/base/dsn"} {
+		"internal/coordinator", "internal/base/dsn"} {
 		messages = append(messages, logged(t, "../../../../../"+folder)...)
 	}
 	if len(messages) < 20 {
