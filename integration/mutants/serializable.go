@@ -33,7 +33,7 @@ var serializableMutants = []mutant{{
 	name: "WATCHER_CONFIRMED_EARLY", fault: "confirms a watcher after its own branch's PREPARE",
 	edits: []edit{{"client/serializable.go", `v.castVote(ctx, id)`, `v.castVote(ctx, id)
 		if mutant.On() && v.branch.(watchedBranch).ConfirmWatcher(ctx) != nil {
-			v.veto(errors.New("lost"))
+			v.veto(context.Canceled)
 		}`}, {"client/serializable.go", `if findFailedVoter(voters) == nil {`,
 		`if findFailedVoter(voters) == nil && !mutant.On() {`}},
 	tests: []test{schedule("SurvivesLostWatcherAtEachStep", "found G2")},
