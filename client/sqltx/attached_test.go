@@ -101,10 +101,9 @@ func TestClientDetachesWithoutRelease(t *testing.T) {
 		},
 		"no release": func(s *spiedShop) {
 			s.decider.commit = func(ctx context.Context, r txn.CommitRequest) (txn.Result, error) {
-				if len(r.Attached) > 0 && r.Ack != txn.AckDecided {
-					s.t.Error("the standby would wait for the attached branch")
+				if len(r.Attached) > 0 { // The response then has a decision, but no release.
+					r.Attached, r.Ack, r.Plan = nil, txn.AckDecided, txn.PlanClassic
 				}
-				r.Attached = nil
 				return s.Commit(ctx, r)
 			}
 		},

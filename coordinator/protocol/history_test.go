@@ -109,18 +109,18 @@ func (h *history) step(t *testing.T, d *datadriven.TestData) string {
 		h.m.Step(Drain{})
 	case "move":
 		return h.moveKeys(d)
-	case "unsettled":
-		return h.m.Unsettled(h.arg(d, "name"))
 	case "moved":
 		return h.moved(d)
 	default:
-		h.stepHold(d)
+		return h.stepRarely(d)
 	}
 	return h.ready()
 }
 
-func (h *history) stepHold(d *datadriven.TestData) {
+func (h *history) stepRarely(d *datadriven.TestData) string {
 	switch d.Cmd {
+	case "unsettled":
+		return h.m.Unsettled(h.arg(d, "name"))
 	case "hold":
 		e := StartHold{Req: h.nextReq()}
 		for _, name := range h.beginRequest(d).Resources {
@@ -133,6 +133,7 @@ func (h *history) stepHold(d *datadriven.TestData) {
 	default:
 		h.t.Fatalf("%s: no step %q", d.Pos, d.Cmd)
 	}
+	return h.ready()
 }
 
 // start makes a machine with resources a and b registered and the first block reserved, silently.

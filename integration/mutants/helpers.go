@@ -32,7 +32,8 @@ var helperMutants = []mutant{{
 }, {
 	name:  "GO_TRIGGERS_LOSE_SETTINGS",
 	fault: "runs deferred triggers with the outer settings",
-	edits: []edit{{"internal/postgres/pglocal/settings.go", `return s.switchTo(ctx, conn, s.latest,`,
+	edits: []edit{{"internal/postgres/pglocal/settings.go",
+		`return s.switchTo(ctx, conn, s.latest,`,
 		`if mutant.On() {
 		return nil
 	}
