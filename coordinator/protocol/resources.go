@@ -223,21 +223,28 @@ func (m *Machine) Unsettled(name string) string {
 	case r.actionableBranches > 0:
 		return fmt.Sprintf("branches of no running transaction that have yet to end: %d",
 			r.actionableBranches)
-	case m.awaitsRecoveredRecord(r.RM):
-		return "the outcome of a recovered transaction is not durable yet"
+	case m.isEndingRecovered(r.RM):
+		return "a recovered transaction has yet to end"
 	}
 	return ""
 }
 
-// awaitsRecoveredRecord reports whether a transaction of an earlier epoch with a branch at rm waits
-// for its COMMIT or ABORT record. No branch is pending then, but the decision is still open.
-func (m *Machine) awaitsRecoveredRecord(rm RM) bool {
+// isEndingRecovered reports whether a transaction of an earlier epoch is decided, but still waits
+// for a record or for its rollback at rm. None of its branches is pending then.
+func (m *Machine) isEndingRecovered(rm RM) bool {
 	for _, t := range m.live {
-		if t.resumed && (t.commitRecord == recordPending || t.aborting) && t.hasBranch(rm, "") {
+		isEnding := t.commitRecord == recordPending || t.aborting || t.state == txn.StateRollingBack
+		if t.resumed && isEnding && t.hasBranch(rm, "") {
 			return true
 		}
 	}
-	return false
+	// The state shows a decision as open until its END is durable.
+	isRecovered := func(id txn.ID) bool { return id.Seq() < m.firstSeq }
+	return slices.ContainsFunc(m.pendingEnds, isRecovered) ||
+		slices.ContainsFunc(m.inflight, func(a Append) bool {
+			end, isEnd := a.Record.(EndRecord)
+			return isEnd && slices.ContainsFunc(end.IDs, isRecovered)
+		})
 }
 
 // Configured sets the resources that this epoch can reach. Once the epoch has run for the whole
