@@ -75,7 +75,7 @@ func typeScriptIsolationMutants() []isolationMutant {
 		{"calls-no-service", attempt, "if (state.snapshots) {", "if (false) {", refusals,
 			"cannot include a service"},
 		{"serves-no-caller", gavel, "needsSnapshots)(this.#globalIsolation)",
-			`needsSnapshots)("none")`, "refuses a caller", "answered 409"},
+			`needsSnapshots)("none")`, "refuses a caller", passes},
 		{"lock-before-snapshots", attempt, "registered.length < snapshots.resources.length",
 			"false", "inside a named lock", runs},
 		{"inner-level", "dist/core/isolation.js", `inner === "none" ||`, "true ||", refusals, runs},

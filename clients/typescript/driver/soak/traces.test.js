@@ -61,7 +61,7 @@ test("background calls are outside the request's trace", options, async (t) => {
   });
   const pool = openPool(url);
   t.after(() => pool.end());
-  const gavel = connect({ bank_a: pool });
+  const gavel = connect({ bank_a: pool }, { plainCommit: false });
   await tracer.trace("failed_request", () => assert.rejects(gavel.transaction(["bank_a"], () => pool.query("SELECT 1/0")), { code: "22012" }));
   await waitUntil(t, () => "KeepAlive" in isTraced && "ReportFailures" in isTraced && output.includes("failed_request"));
   assert.deepEqual(["BeginTransaction", "KeepAlive", "ReportFailures"].map((method) => isTraced[method]), [true, false, false]);
