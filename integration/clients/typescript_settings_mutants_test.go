@@ -69,13 +69,13 @@ func nodeTurnMutants() []mutant {
 	const waits, commits = "has sent nothing for", "Missing expected rejection"
 	m := nodeMutant
 	return []mutant{
-		m("^pg: concurrent", turns, `take("rows", transactions)`, "void 0", differs),
+		m("^pg: concurrent", turns, `take("rows", transactions)`, "[]", differs),
 		m("^drizzle: nested", helpers, "opening.loan ??= helper", "void 0", waits),
 		m("^pg: nested", "libraries/route", "!transaction.hasBegun", "false", waits),
 		m("side by side", helpers, "outer !== transaction", "true", differs),
 		m("side by side", helpers, "hasBegun && ", "", differs),
 		m("nested blocks", helpers, `member.kind === "block"`, "false", differs),
-		m("a later read", turns, `take("claim", transactions, name)`, "void 0", differs),
+		m("a later read", turns, `take("claim", transactions, name)`, "[]", differs),
 		m("a later read", turns, `kind === "advises"`, "false", differs),
 		m("are unknown", turns, "text.hidesTables || ", "", "relies on the locks"),
 		m("are unknown", turns, `name === "" || `, "", "did not match"),
