@@ -69,6 +69,10 @@ func starterReports(c *trial) {
 	// Only a call of a service begins a transaction at the coordinator.
 	want := reportTotals{"bank_a 40001": 1, "bank_a 23514": 1, "bank_b 23505": 1,
 		"bank_b 23505 begun": 1}
+	if a := c.mysql[bankA]; a != nil && !c.hasMarkers && productOf(a) == "mariadb" &&
+		c.hasBinlog(bankA) { // One phase is unsafe there.
+		want["bank_a 40001 begun"], want["bank_a 23514 begun"] = 1, 1
+	}
 	g.expectTotals("bank_b 23505", want)
 }
 

@@ -89,7 +89,7 @@ var helperMutants = []mutant{{
 	edits: []edit{{"client/internal/turns/turns.go", `h.Kind == LockedKey) &&`,
 		`h.Kind == LockedKey) && !mutant.On() &&`}},
 	tests: []test{
-		{"S4", "TestObjectsEndWithTheirTx/job of an open Tx", "with the same statement"},
+		{"S4", "TestObjectsEndWithTheirTx/job of an open Tx", `want "would get the locks"`},
 	},
 }, {
 	name:  "GO_UNDOES_OTHER_WORK",
