@@ -107,7 +107,7 @@ func nodeMySQLProgramMutants() []mutant {
 			"would return the result of another statement"),
 		m("typeorm: each inner", borrowers, "{ borrowers: this.borrowers, blocks", "{ blocks",
 			differs),
-		m("each way to assign", variables, "isTarget ||= ", "void ", "INTO @zero"),
+		m("each way to assign", variables, "isTarget ||= ", "void ", "@`id` at bank_a would"),
 		m("across the queries", borrowers, "[borrower, ...", "[...", differs),
 		m("pg: single queries", borrowers, "this.holds--", "void 0", differs),
 		m("only a procedure assigns", variables, `name.startsWith("@") && `, "false && ", commits),
