@@ -66,11 +66,12 @@ func starterReports(c *trial) {
 	} {
 		c.expect(c.attemptOnly(tx), "a failing transaction", rolledBack...)
 	}
-	// Only a call of a service begins a transaction at the coordinator.
+	// A call of a service begins a transaction at the coordinator. So does one MariaDB with XA and
+	// a binary log, because one phase is unsafe there.
 	want := reportTotals{"bank_a 40001": 1, "bank_a 23514": 1, "bank_b 23505": 1,
 		"bank_b 23505 begun": 1}
 	if a := c.mysql[bankA]; a != nil && !c.hasMarkers && productOf(a) == "mariadb" &&
-		c.hasBinlog(bankA) { // One phase is unsafe there.
+		c.hasBinlog(bankA) {
 		want["bank_a 40001 begun"], want["bank_a 23514 begun"] = 1, 1
 	}
 	g.expectTotals("bank_b 23505", want)
